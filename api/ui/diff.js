@@ -1,7 +1,7 @@
 // Shows the differences between two values, line by line.
 import { textOf } from "./bytes.js";
 import { concealed, count, el, size } from "./dom.js";
-import { XATTRS, describe, fieldsOf } from "./file.js";
+import { XATTRS, describe, hasSameAttributes } from "./file.js";
 
 const TEXT_MAX = 1 << 20; // bytes
 const CELLS_MAX = 4e6; // in the longest-common-subsequence table
@@ -51,10 +51,9 @@ const linesOf = text => (text === "" ? [] : text.replace(/\n$/, "").split("\n"))
 // Compares the attributes and values of two revisions of a key.  Either is null if the key did not exist.
 export function difference(old, now) {
   const [a, b] = [old, now].map(item => item && describe(item));
-  const [x, y] = [old, now].map(item => fieldsOf(item).find(one => one.tag === XATTRS)?.bytes);
   const values = () => valueDifference(old?.value ?? null, now?.value ?? null);
   return el("div", {}, a && b && a !== b ? el("p.attributes", {}, `Attributes changed from “${a}” to “${b}”.`) : null,
-    a && b && x !== y ? el("p.attributes", {}, "Extended attributes changed.") : null,
+    a && b && !hasSameAttributes(old, now, [XATTRS]) ? el("p.attributes", {}, "Extended attributes changed.") : null,
     old?.value === null || now?.value === null ? el("p.empty", {}, "The values are too large to compare.")
       : (old?.isSecret || now?.isSecret) && old?.value !== now?.value ? concealed("difference", values) : values());
 }

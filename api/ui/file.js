@@ -6,6 +6,7 @@ import { mayRead } from "./session.js";
 const FORMAT = "\x01";
 export const NUMBER = 1, MODE = 2, UID = 3, GID = 4;
 export const TIMES = 5, KIND = 6, XATTRS = 8, CTIME = 9, CALL = 10;
+const TRIAL = "user.keelfs-trial."; // lib/kv/trial.h
 const LINK = 10;
 const LINK_MAX = 4095;
 const KINDS = new Map([[1, ["p", "named pipe"]], [2, ["c", "character device"]], [6, ["b", "block device"]],
@@ -41,13 +42,41 @@ export function fieldsOf(item) {
 
 export const recordOf = fields => (fields.length > 0 ? FORMAT + fields.map(one => one.bytes).join("") : "");
 
-// Compares the kind, mode, owner and extended attributes, but not the times.
+const varintOf = n => (n < 128 ? String.fromCharCode(n) : String.fromCharCode(n & 127 | 128) + varintOf(n >>> 7));
+
+// The encoded extended attributes (lib/kv/xattr_codec.h), as [those of a share's trial, the others].
+function splitXattrs(fields) {
+  const bytes = fields.find(one => one.tag === XATTRS)?.bytes ?? "";
+  const parts = ["", ""];
+  for (let at = varint(bytes, 1)[1]; at < bytes.length;) {
+    const [nameSize, name] = varint(bytes, at);
+    const [size, value] = varint(bytes, name + nameSize);
+    const end = value + Math.max(0, size - 1);
+    parts[bytes.slice(name, name + nameSize).startsWith(TRIAL) ? 0 : 1] += bytes.slice(at, end);
+    at = end;
+  }
+  return parts;
+}
+
+export const trialOf = item => splitXattrs(fieldsOf(item))[0];
+
+// Replaces the trial attributes among the fields with those of the item, which may be null.
+export function withTrialOf(fields, item) {
+  const set = splitXattrs(fields)[1] + trialOf(item);
+  const xattrs = set ? [{ tag: XATTRS, bytes: varintOf(XATTRS) + varintOf(set.length) + set }] : [];
+  return [...fields.filter(one => one.tag < XATTRS), ...xattrs, ...fields.filter(one => one.tag > XATTRS)];
+}
+
+// Compares the kind, mode, owner and extended attributes, but not the times or a share's trial.
 export function hasSameAttributes(a, b, tags = [MODE, UID, GID, KIND, XATTRS]) {
-  const [x, y] = [a, b].map(item => recordOf(fieldsOf(item).filter(one => tags.includes(one.tag))));
+  const [x, y] = [a, b].map(item => recordOf(withTrialOf(fieldsOf(item), null).filter(one => tags.includes(one.tag))));
   return x === y;
 }
 
 const u32 = n => String.fromCharCode(n & 255, n >>> 8 & 255, n >>> 16 & 255, n >>> 24);
+
+// The times are valid only for the value with this checksum.
+export const withTimesFor = (fields, sum) => fields.map(one => (one.tag === TIMES ? { ...one, bytes: one.bytes.slice(0, -4) + u32(sum) } : one));
 
 function crc32c(bytes) {
   let sum = ~0;

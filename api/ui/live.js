@@ -3,6 +3,7 @@ import { DENIED, stream } from "./api.js";
 import { INTERNAL, decode, encode } from "./bytes.js";
 import { hasBursts } from "./changeset.js";
 import { readableBelow } from "./session.js";
+import { isTrialEvent } from "./trial.js";
 
 const KEPT = 1000; // changes, at first
 const GROWTH = 5;
@@ -47,6 +48,7 @@ export class ChangeLog {
     this.isCut = false; // older changes were dropped or not read
     this.partial = 0; // the last revision of which changes were dropped
     this.listeners = new Set();
+    this.trialEvents = new Map();
   }
 
   listen(listener) {
@@ -124,8 +126,11 @@ export class ChangeLog {
       if (range.count >= this.limit && this.state !== "live") {
         this.cutAt(range.first);
       }
-      const news = events.map((event, i) => ({ ...changeOf(event, message.extras?.[i], message.authors?.[i]), mayFollowGap: this.hasGaps }))
-        .filter(change => !change.key.startsWith(INTERNAL) && this.isWanted(change));
+      const all = events.map((event, i) => ({ ...changeOf(event, message.extras?.[i], message.authors?.[i]), mayFollowGap: this.hasGaps }));
+      for (const change of this.limit > 0 ? all : []) {
+        change.isTrial = await isTrialEvent(change, this.trialEvents);
+      }
+      const news = all.filter(change => !change.key.startsWith(INTERNAL) && this.isWanted(change));
       this.add(news);
       this.notify(this.state, news);
     }

@@ -4,6 +4,7 @@ import { INTERNAL, decode, encode } from "./bytes.js";
 import { timeText } from "./dom.js";
 import { hasSameRecord } from "./restore.js";
 import { checkStatus } from "./status.js";
+import { directoryExists, isOnlyForTrial } from "./trial.js";
 
 const PAGE = 1000; // keys per request
 export const EVENTS_MAX = 50000; // read for their authors
@@ -94,7 +95,8 @@ export async function* differences(from, end, before, after) {
   while (!old.done || !now.done) {
     const way = old.done ? 1 : now.done || old.value.key < now.value.key ? -1 : old.value.key > now.value.key ? 1 : 0;
     const { key } = (way > 0 ? now : old).value;
-    if (!key.startsWith(INTERNAL) && (way !== 0 || !await isSame(old.value, now.value, before, after))) {
+    const isTrial = way !== 0 && isOnlyForTrial((way > 0 ? now : old).value) && await directoryExists(key, way > 0 ? before : after);
+    if (!key.startsWith(INTERNAL) && !isTrial && (way !== 0 || !await isSame(old.value, now.value, before, after))) {
       yield { key, old: way > 0 ? undefined : old.value, now: way < 0 ? undefined : now.value };
     }
     old = way <= 0 ? await sides[0].next() : old;

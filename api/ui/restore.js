@@ -2,12 +2,14 @@
 // transaction.  The rules are those of cmd/history/revert_plan.c; the record's format is in lib/kv/attr_record.h.
 import { DENIED, call, facts, unchanged, valueAt } from "./api.js";
 import { encode, endOf, nameOf } from "./bytes.js";
-import { CALL, CTIME, GID, MODE, NUMBER, TIMES, UID, XATTRS, directoriesOf, fieldsFor, fieldsOf, recordOf } from "./file.js";
+import { CALL, CTIME, GID, MODE, NUMBER, TIMES, UID, XATTRS, directoriesOf, fieldsFor, fieldsOf, recordOf, withTimesFor, withTrialOf } from "./file.js";
+import { differOnlyInTrial, directoryExists, hasTrial, isOnlyForTrial } from "./trial.js";
 
 export const KEYS_MAX = 64; // in one transaction
 export const BYTES_MAX = 16 << 20; // of values that are read for one; the member's limit on a request is usually lower
 const LINK = 11; // the field that marks a hard link
 const VERSIONS_MAX = 100;
+const TRIAL_RETRIES_MAX = 10;
 
 const field = (key, tag) => fieldsOf(key).find(one => one.tag === tag)?.number;
 const modeOf = key => field(key, MODE) ?? 0o777; // the mount's default is unknown, so assume the widest mode
@@ -49,14 +51,17 @@ function restoredFields(item, fields = fieldsOf(item)) {
 }
 
 export function hasSameRecord(old, now) {
-  const [a, b] = [old, now].map(item => recordOf(restoredFields(item).filter(one => one.tag !== LINK)));
+  const [a, b] = [old, now].map(item => recordOf(withTimesFor(withTrialOf(restoredFields(item), null), 0).filter(one => one.tag !== LINK)));
   return a === b;
 }
 
 // Uses the current inode number, or a new one, because the old number may now belong to a renamed file.
 function putOf(old, now, value, isNewInode = false) {
   const number = isNewInode ? [newNumber()] : fieldsOf(now).filter(one => one.tag === NUMBER);
-  const attrs = recordOf([...number, ...restoredFields(old, fieldsFor(old, value))]);
+  const fields = withTrialOf(restoredFields(old, fieldsFor(old, value)), now);
+  // Other contents get the current time, as in renew_times() of revert_plan.c.
+  const isRewritten = now && (now.sum !== old.sum || now.size !== old.size);
+  const attrs = recordOf([...number, ...(isRewritten ? withTimesFor(fields, ~old.sum) : fields)]);
   return {
     request_put_attrs: { key: encode(old.key), value: encode(value), ignore_lease: !!now, set_attrs: true, attrs: encode(attrs) },
   };
@@ -122,7 +127,7 @@ class Plan {
       }
       const [was, is] = versions;
       this.warning = is ? "" : this.warning; // the directories above this one still exist
-      const returns = !this.selected.has(name) && !is && [MODE, UID, GID].some(tag => field(was, tag) !== undefined);
+      const returns = !this.selected.has(name) && (!is || isOnlyForTrial(is)) && [MODE, UID, GID].some(tag => field(was, tag) !== undefined);
       const after = returns || this.selected.has(name) ? was : is;
       if (returns) {
         this.operations.set(name, putOf(was, is, ""));
@@ -149,16 +154,35 @@ class Plan {
     const response = await call("kv/txn", { compare, success: [...this.operations.values()] }, { program });
     return { revision: response.succeeded ? Number(response.header.revision) : 0, warning: [this.warning, ...this.releaseWarnings].join(" ") };
   }
+
+  // True if a share's trial may be why the commit failed.
+  async hasTrial() {
+    const directories = await Promise.all([...this.seen.keys()].filter(key => key.endsWith("/")).map(key => facts(key)));
+    return directories.some(one => hasTrial(one) && one.revision !== this.seen.get(one.key));
+  }
+}
+
+// Calls fill(plan, change) for each change, and commits the plan.  A share's trial is no conflict.
+async function carryOut(changes, revision, fill, conditions, program) {
+  for (let retries = 0; ; retries++) {
+    const current = await Promise.all(changes.map(async change => {
+      const now = change.key.endsWith("/") && (change.now?.revision ?? 0) === change.seen && await facts(change.key);
+      return now && differOnlyInTrial(change.now, now) ? { ...change, now, seen: now.revision } : change;
+    }));
+    const plan = new Plan(current, revision);
+    await Promise.all(current.map(change => fill(plan, change)));
+    const done = await plan.commit(conditions, program);
+    if (done.revision !== 0 || retries === TRIAL_RETRIES_MAX || !await plan.hasTrial()) {
+      return done;
+    }
+  }
 }
 
 // Writes the value with the attributes that the key had at that revision, if the key's revision is still `seen`.
 // Returns the result of Plan.commit().
 export async function restore(key, revision, value, seen) {
   const [old, now] = await Promise.all([facts(key, revision), facts(key)]);
-  const change = { key, old, now, seen };
-  const plan = new Plan([change], revision);
-  await plan.put(change, value);
-  return plan.commit();
+  return carryOut([{ key, old, now, seen }], revision, (plan, change) => plan.put(change, value));
 }
 
 export const hasLinks = item => field(item, LINK) !== undefined;
@@ -179,16 +203,16 @@ export const tooLarge = revision => `These changes do not fit into one request (
 // { revision, warning }.  Otherwise it throws.
 export async function restoreAll(differences, revision, compared, { advice = tooLarge(revision), program } = {}) {
   const changes = differences.map(change => ({ ...change, seen: change.now?.revision ?? 0 }));
-  const plan = new Plan(changes, revision);
   if (changes.reduce((sum, { old }) => sum + (old?.size ?? 0), 0) > BYTES_MAX) {
     throw new Error(advice);
   }
-  await Promise.all(changes.map(async change =>
-    (change.old ? plan.put(change, (await valueAt(change.key, revision)).value) : plan.delete(change.key))));
+  const keepsTrial = async ({ key, now }) => key.endsWith("/") && hasTrial(now) && directoryExists(key, revision);
+  const fill = async (plan, change) => (change.old ? plan.put(change, (await valueAt(change.key, revision)).value)
+    : await keepsTrial(change) ? plan.put(change, "") : plan.delete(change.key));
   // A file that was written after the comparison may rely on the mode of a directory that this deletes or changes.
   const conditions = changes.filter(({ key, now }) => now && key.endsWith("/")).map(({ key }) =>
-    ({ key: encode(key), range_end: encode(endOf(key)), result: "LESS", target: "MOD", mod_revision: compared + 1 }));
-  const done = await plan.commit(conditions, program).catch(error => {
+    ({ key: encode(key + "\0"), range_end: encode(endOf(key)), result: "LESS", target: "MOD", mod_revision: compared + 1 }));
+  const done = await carryOut(changes, revision, fill, conditions, program).catch(error => {
     throw error.isTooLarge ? new Error(advice) : error;
   });
   if (done.revision === 0) {

@@ -4,6 +4,7 @@
 
 #include "cmd/ctl/binary_data.h"
 #include "cmd/ctl/rpc.h"
+#include "cmd/history/trial_attributes.h"
 #include "lib/base/array.h"
 #include "lib/base/time_units.h"
 #include "lib/kv/attr_record.h"
@@ -222,7 +223,7 @@ bool versions_have_same_attributes(struct key_version a, struct key_version b)
     const struct fs_record x = key_version_record(a), y = key_version_record(b);
     return x.given == y.given && x.mode == y.mode && x.uid == y.uid &&
            x.gid == y.gid && x.kind == y.kind && x.device == y.device &&
-           bytes_equal(x.xattrs, y.xattrs);
+           xattrs_equal_without_trial(x.xattrs, y.xattrs);
 }
 
 /* Keys as they were before a changeset. */

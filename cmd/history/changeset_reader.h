@@ -84,7 +84,8 @@ key_version_at(const Etcdserverpb__RangeResponse *r, size_t i)
 }
 
 struct fs_record key_version_record(struct key_version v);
-/* Compares type, mode, owner and extended attributes, but not times. */
+/* Compares type, mode, owner and extended attributes, but not times or a
+ * share's trial. */
 bool versions_have_same_attributes(struct key_version a, struct key_version b);
 
 #endif

@@ -6,6 +6,7 @@
 #include "cmd/history/changeset_kinds.h"
 #include "cmd/history/changeset_reader.h"
 #include "cmd/history/revert_plan.h"
+#include "cmd/history/trial_attributes.h"
 #include "fs/core/path.h"
 #include "lib/base/plural.h"
 #include "lib/base/quote.h"
@@ -144,8 +145,9 @@ static bool put_mode_change(struct buf *to, const struct changed_file *f,
     const struct fs_record old = key_version_record(f->before),
                            now = key_version_record(f->last->result);
     const bool has_modes = (old.given & now.given & FS_GIVEN_MODE) != 0;
-    const bool keeps_others = old.uid == now.uid && old.gid == now.gid &&
-                              bytes_equal(old.xattrs, now.xattrs);
+    const bool keeps_others =
+        old.uid == now.uid && old.gid == now.gid &&
+        xattrs_equal_without_trial(old.xattrs, now.xattrs);
     if (!has_modes || !keeps_others ||
         strcmp(item_of(f).verb, ATTRIBUTES_VERB) != 0) {
         return false;

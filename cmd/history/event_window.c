@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "cmd/ctl/binary_data.h"
+#include "cmd/history/trial_attributes.h"
 #include "lib/base/array.h"
 
 #define MARK_EVENTS 1024
@@ -171,7 +172,7 @@ static bool visit(struct history *h, const struct change *c)
         r->window.end = e.revision;
     }
     track_author(r, &e);
-    if (e.key.size == 0 || !track_key(r, &e)) {
+    if (e.key.size == 0 || change_is_trial(c) || !track_key(r, &e)) {
         return true;
     }
     if (is_before && r->before_count++ % MARK_EVENTS == 0) {

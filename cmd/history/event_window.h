@@ -1,5 +1,6 @@
 /* A stretch of the history of some keys, in memory. It omits the writes to keys
- * with a lease, which belong to no changeset and can be very many. */
+ * with a lease, and those of a share's trial, which belong to no changeset and
+ * can be very many. */
 #ifndef CMD_HISTORY_EVENT_WINDOW_H
 #define CMD_HISTORY_EVENT_WINDOW_H
 

@@ -7,10 +7,14 @@
 #include "cmd/ctl/json_result.h"
 #include "cmd/ctl/print.h"
 #include "cmd/ctl/rpc.h"
+#include "cmd/history/trial_attributes.h"
 #include "lib/base/array.h"
 #include "lib/base/plural.h"
 #include "lib/base/quote.h"
 #include "lib/base/text.h"
+
+/* The most retries of a transaction that a share's trial has delayed. */
+#define TRIAL_RETRIES_MAX 100
 
 /* One operation of a transaction. */
 struct step {
@@ -150,10 +154,49 @@ static bool is_too_large(enum status st)
     return st == ST_TOO_LARGE || st == ST_TOO_MANY_OPS;
 }
 
-/* Sets *ret_revision if the outcome is COMMITTED, and *ret_why otherwise. */
-static enum outcome commit(const struct revert_plan *plan,
-                           const struct step *steps, size_t count,
-                           int64_t *ret_revision, const char **ret_why)
+/* If only a share's trial has written the directory since the revision that the
+ * plan expects, updates the entry and returns true. */
+static bool follow_trial(const struct revert_plan *plan, struct revert_entry *d)
+{
+    struct key_version expected = {0}, now;
+    struct fs_record record;
+    const bool is_written = revert_is_marker(d->key) &&
+                            key_version_read(d->key, 0, &now) &&
+                            now.kv != NULL && now.extra != NULL &&
+                            now.kv->mod_revision != d->revision;
+    if (!is_written ||
+        (d->revision != 0 &&
+         !key_version_read(d->key, d->revision, &expected)) ||
+        !versions_differ_only_in_trial(d->key, expected, now)) {
+        return false;
+    }
+    (void)fs_record_read(bytes_in(now.extra->attrs), &record);
+    d->now.record.xattrs = record.xattrs;
+    d->revision = now.kv->mod_revision;
+    if (d->action == REVERT_DELETE && !d->must_stay_empty &&
+        revert_directory_stays(plan, d->key)) {
+        d->action = REVERT_ATTRIBUTES;
+    }
+    return true;
+}
+
+/* Calls follow_trial() for each key that the steps' transaction compares. */
+static bool follow_trials(const struct revert_plan *plan,
+                          const struct step *steps, size_t count)
+{
+    Etcdserverpb__TxnRequest *t = request_for(plan, steps, count);
+    bool has_followed = false;
+    for (size_t i = 0; i < t->n_compare; i++) {
+        has_followed |= follow_trial(
+            plan, revert_plan_find(plan, bytes_in(t->compare[i]->key)));
+    }
+    protobuf_c_message_free_unpacked(&t->base, NULL);
+    return has_followed;
+}
+
+static enum outcome commit_once(const struct revert_plan *plan,
+                                const struct step *steps, size_t count,
+                                int64_t *ret_revision, const char **ret_why)
 {
     Etcdserverpb__TxnRequest *t = request_for(plan, steps, count);
     Etcdserverpb__TxnResponse *r = rpc_try_txn(*t, ret_why);
@@ -182,6 +225,21 @@ static enum outcome commit(const struct revert_plan *plan,
         e->revision = e->action == REVERT_DELETE ? 0 : *ret_revision;
     }
     return COMMITTED;
+}
+
+/* Sets *ret_revision if the outcome is COMMITTED, and *ret_why otherwise. */
+static enum outcome commit(const struct revert_plan *plan,
+                           const struct step *steps, size_t count,
+                           int64_t *ret_revision, const char **ret_why)
+{
+    for (int retries = 0;; retries++) {
+        const enum outcome outcome =
+            commit_once(plan, steps, count, ret_revision, ret_why);
+        if (outcome != CONFLICT || retries == TRIAL_RETRIES_MAX ||
+            !follow_trials(plan, steps, count)) {
+            return outcome;
+        }
+    }
 }
 
 /* --- ordering the changes and grouping them into transactions --- */

@@ -21,6 +21,7 @@ struct revert_version {
     struct kv_link link;
     uint64_t number; /* the inode number that mounts show */
     uint64_t size;   /* the value's size; 0 if the server does not report it */
+    uint32_t sum;    /* its checksum, likewise */
 };
 
 enum revert_action {
@@ -106,14 +107,20 @@ size_t revert_plan_count_names(struct revert_plan *plan,
                                struct revert_entry *directory,
                                const struct kv_link *link);
 
+/* Returns true if a directory with a new marker has other keys after the
+ * revert. */
+bool revert_directory_stays(const struct revert_plan *plan, struct bytes key);
+
 bool revert_is_marker(struct bytes key);
+/* A marker that only a share's trial needs counts as absent. */
+bool revert_is_absent(struct bytes key, const struct revert_version *v);
 bool revert_is_private(const struct revert_version *directory);
 /* Returns true if the directory's `after` version admits a user that its
  * `before` version excludes. */
 bool revert_opens(const struct revert_version *before,
                   const struct revert_version *after);
 /* Appends the attribute record that the restored key is to get: that of `old`,
- * but with the inode number of `now`. */
+ * but with the inode number and the trial attributes of `now`. */
 void revert_record(const struct revert_version *old,
                    const struct revert_version *now, struct buf *to);
 

@@ -7,7 +7,7 @@ import contextlib
 import os
 import time
 
-from harness import change_examples, remote, rig, tap
+from harness import change_examples, remote, rig, tap, trial_examples
 from harness.browser import Browser
 from harness.change_examples import shell
 from harness.tap import expect, expect_equal, test
@@ -76,6 +76,45 @@ def the_page_marks_parts_and_undos_like_the_command(b: Browser, s: Server) -> No
         shell("mkdir slow; cd slow; touch {1..4}; rm 1 2; sleep 1.1; rm 3 4", own.mounts[0])
         b.js("location.hash = '#/folder//slow/'")
         b.sees("which may be another command", "--all-parts /slow/")
+
+
+@test(limit=180)
+def the_page_ignores_and_keeps_the_trial_of_a_share(b: Browser, s: Server) -> None:
+    with mounted() as own:
+        root = own.mounts[0]
+        b.open(own.url + "/ui/")
+        for key, number, description in trial_examples.each_directory(own.url, root):
+            b.js("location.hash = '#/folder/%s'" % key)
+            tap.wait_until(lambda: rows(b, ".change :is(.number, .summary)")[:2] == [str(number), description], 10, description)
+            click_undo(b, number)
+            b.sees("Undo change %d?" % number)
+            trial_examples.trial(root + key)
+            b.click("Undo")
+            b.sees("Undid change %d " % number)
+        trial_examples.make_directory(own.url, root, "compared", "put")
+        revisions = [own.put("/other", "1")]
+        trial_examples.trial(root + "/compared/d")
+        revisions.append(own.put("/other", "2"))
+        trial_examples.trial(root + "/compared/d")
+        b.js("location.hash = '#/folder//compared/'")
+        b.sees("created d/f", "Owner")
+        for revision in revisions:
+            b.type("From revision", str(revision))
+            b.click("Compare")
+            b.sees("No differences.")
+
+
+@test(limit=180)
+def the_page_gives_other_contents_the_current_time(b: Browser, s: Server) -> None:
+    rig.need_program("vim")
+    with mounted() as own:
+        b.open(own.url + "/ui/")
+        for key, _, numbers in trial_examples.each_time(own.url, own.mounts[0]):
+            b.js("location.hash = '#/folder/%s'" % key)
+            for number in numbers:
+                click_undo(b, number)
+                b.click("Undo")
+                b.sees("Undid change %d " % number)
 
 
 @test(limit=120)
