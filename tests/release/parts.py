@@ -2,6 +2,7 @@
 
 import dataclasses
 import os
+import pathlib
 
 import inputs
 import jobs
@@ -101,6 +102,10 @@ def checks(directory_of=lambda build: os.path.join(TOP, build)):
                                     {"KEELFS_DEBIAN": os.path.join(TOP, "build-try", release)})
                        for job in suite("build", "soak", "systemd")]
     parts.update({part: [with_full_workload(soak.pop(name)) for name in names] for part, names in SEPARATE.items()})
+    parts["catalogue"] = [command("catalogue " + path.stem, "tests/catalogue/catalogue_test.py", "--entry", path.stem,
+                                  env={**run.COMMON_ENV, **run.TEST_ENV, "KEELFS": "build/cmd/keelfs"}, real=True, online=True,
+                                  after=builds["build"])
+                          for path in sorted(pathlib.Path(TOP, "tests/catalogue/entries").glob("*.sh"))]
     parts["timing"] = [with_full_workload(soak.pop(name), KEELFS_SLOW="1") for name in TIMING]
     parts["soak"] = [dataclasses.replace(job, alone=name in ALONE)
                      for name, job in soak.items() if name not in (*SEARCHES, *CONTAINED)]

@@ -1,0 +1,60 @@
+#!/usr/bin/env python3
+"""Shares real services of Debian 12 between machines under systemd, and prints a table of what happens.
+The exit status is 0 if every cell is right, 1 if one is not, and 2 if the machines cannot run here."""
+
+import argparse
+import os
+import sys
+
+from harness import ROOT, tap
+
+import cells
+import entry
+import scoreboard
+from fleet import Settings
+from system_image import DEFAULT, Image
+
+
+def parse():
+    columns = "".join("  %-8s %s\n" % cell for cell in cells.CELLS.items())
+    parser = argparse.ArgumentParser(description=__doc__, epilog="columns:\n%s\n%s" % (columns, scoreboard.LEGEND),
+                                     formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("services", nargs="*", metavar="ENTRY", help="default: all of " + " ".join(entry.NAMES))
+    parser.add_argument("--keelfs", default=os.environ.get("KEELFS", os.path.join(ROOT, "build/cmd/keelfs")), help="the program")
+    parser.add_argument("--image", default=DEFAULT, help="keeps the machines' files (default: %(default)s)")
+    parser.add_argument("--logs", default=os.path.join(ROOT, "build/catalogue"), help="gets a log for each service")
+    parser.add_argument("--share", default=Settings.share, help="shell text that shares the service (default: %(default)s)")
+    parser.add_argument("--machines", type=int, choices=(2, 3, 5), default=Settings.machines)
+    parser.add_argument("--equal-ids", action="store_true", help="give the services' accounts the same numbers everywhere")
+    parser.add_argument("--patience", type=float, default=Settings.patience,
+                        help="seconds in which a change must reach the daemons (default: %(default)s)")
+    parser.add_argument("--jobs", type=int, default=3, help="services at once (default: %(default)s)")
+    options = parser.parse_intermixed_args()
+    for name in set(options.services) - set(entry.NAMES):
+        parser.error("%s is no entry; choose from: %s" % (name, " ".join(entry.NAMES)))
+    if not os.access(options.keelfs, os.X_OK):
+        parser.error("%s is no program: build it, or give --keelfs" % options.keelfs)
+    if options.jobs < 1:
+        parser.error("--jobs must be at least 1")
+    return options
+
+
+def main():
+    options = parse()
+    services = [entry.read(name) for name in dict.fromkeys(options.services or entry.NAMES)]
+    settings = Settings(options.keelfs, Image(options.image), options.share, options.machines, options.equal_ids,
+                        options.patience)
+    try:
+        settings.image.provide(services)
+    except (tap.Skip, tap.Failure) as reason:
+        print("The catalogue cannot run: %s" % reason, file=sys.stderr)
+        return 2
+    os.makedirs(options.logs, exist_ok=True)
+    tap.start_clock()
+    rows = scoreboard.try_all(services, settings, options.logs, options.jobs)
+    print("%s\n\nThe logs are in %s. --help explains the table." % (scoreboard.table(rows).rstrip(), options.logs))
+    return 2 if any(row.skip for row in rows) else 0 if all(row.is_right for row in rows) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,39 @@
+#!/usr/bin/env python3
+"""Every cell of the catalogue is right for three unlike services: nginx reloads, PostgreSQL has a unit that only groups
+others and needs a check, and Redis restarts. --entry chooses other services."""
+
+import pathlib
+
+from harness import rig, tap
+
+import entry
+import scoreboard
+from fleet import Settings
+from system_image import Image
+
+CHOSEN = ["nginx", "postgresql", "redis"]
+PATIENCE = 30
+
+
+@tap.test(limit=900)
+def real_services_can_be_shared(base):
+    services = [entry.read(name) for name in CHOSEN]
+    settings = Settings(rig.keelfs(), Image(), patience=PATIENCE * tap.SLOW, clock=tap.clock)
+    settings.image.provide(services)
+    rows = scoreboard.try_all(services, settings, base, len(services))
+    for service, row in zip(services, rows):
+        if row.skip:
+            raise tap.Skip(row.skip)
+        if not row.is_right:
+            tap.note(pathlib.Path(scoreboard.log_path(base, service)).read_text())
+    tap.note(scoreboard.table(rows))
+    tap.expect_equal({row.title: scoreboard.faults(row) for row in rows if not row.is_right}, {}, "the wrong cells")
+
+
+def surroundings(options):
+    CHOSEN[:] = options.entry or CHOSEN
+    return rig.NoNode()
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, surroundings, lambda parser: parser.add_argument("--entry", action="append", choices=entry.NAMES))
