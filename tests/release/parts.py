@@ -34,6 +34,10 @@ CONTAINED = {"real differential": "real differential long",
              "real differential cached": "real differential with the kernel cache",
              "real differential processes": "real differential with several processes",
              "real differential plain keys": "real differential with plain keys"}
+# The part "sanitize" runs these besides the quick tier's programs.
+SANITIZED = {"etcd differential", "etcd json"} | {"real " + name for name in (
+    "cold", "confinement mount memory", "differential", "failed_saves", "given", "lock_limits", "lone_program", "members",
+    "past", "restore", "stored_data")}
 # These start first, after the programs that have failed in this checkout.
 OFTEN_FAILING = ("real crashpoint", "real differential long", "real page_race on two nodes", "real move", "real ui_changes",
                  "real confinement", "real late_saves", "real mmap_faults", "real recover", "real restart")
@@ -125,7 +129,7 @@ def checks(directory_of=lambda build: os.path.join(TOP, build)):
                                after=testing) for name, *tests in WITH_UUTILS]
     parts["sources"] = source_checks(suite("build", "test", "tree"))
     require_only(parts["debian-12"], ON_EVERY_DEBIAN)
-    require_only(parts["sanitize"], run.QUICK)
+    require_only(parts["sanitize"], run.QUICK | SANITIZED)
     for name in BY_NAME:
         require_only(parts[name], ())
     return parts

@@ -15,8 +15,11 @@ import time
 
 import crashes
 
+CORES = len(os.sched_getaffinity(0))
 # Tests of real processes mostly wait; the others compute.
-LANES = {"real": 3 * len(os.sched_getaffinity(0)), "compute": len(os.sched_getaffinity(0))}
+LANES = {"real": 3 * CORES, "compute": CORES}
+# Those of the quick tier wait even more. Without root they share the ports, which are enough for about 20.
+QUICK_LANES = {**LANES, "real": max(LANES["real"], min(5 * CORES, 16))}
 # A server looks at all processes in /proc, so tests must not see each other's. The shell stays as process 1.
 OWN_PROCESSES = ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc", "sh", "-c", '"$@"; exit $?', "sh"]
 OWN_NETWORK = ["unshare", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
@@ -141,14 +144,14 @@ class SpareCpu:
         return sum(int(row[4]) + int(row[5]) for row in rows if row[0] in names) / os.sysconf("SC_CLK_TCK")
 
     def __call__(self, _job, running):
-        elapsed, has_core = time.monotonic() - self.since, running < len(os.sched_getaffinity(0))
+        elapsed, has_core = time.monotonic() - self.since, running < CORES
         if not has_core and elapsed < self.SECONDS:
             return False
         before, self.since, self.idle = self.idle, time.monotonic(), self.idle_seconds()
         return has_core or self.idle - before > self.IDLE_CORES * elapsed
 
 
-def run(jobs, finished, may_start=lambda job, running: True):
+def run(jobs, finished, may_start=lambda job, running: True, lanes=LANES):
     """Runs the jobs in their order, as far as lanes and builds allow, and calls
     finished(job, entry) for each. Returns those that may_start() held back."""
     waiting, running, done = list(jobs), {}, set()
@@ -161,9 +164,9 @@ def run(jobs, finished, may_start=lambda job, running: True):
         busy = collections.Counter(map(lane, running.values()))
         if any(other.alone for other in running.values()) or (job.after is not None and id(job.after) not in done):
             return False
-        return not running if job.alone else busy[lane(job)] < LANES[lane(job)]
+        return not running if job.alone else busy[lane(job)] < lanes[lane(job)]
 
-    with concurrent.futures.ThreadPoolExecutor(sum(LANES.values())) as pool:
+    with concurrent.futures.ThreadPoolExecutor(sum(lanes.values())) as pool:
         try:
             while True:
                 for job in list(waiting):

@@ -32,7 +32,7 @@ test('unbuilt', script, args: 'unbuilt', suite: 'fast',
 # "real session" is in quick.txt.
 TIERS = """project('tiers')
 test('real session', find_program('fails_once'), args: 'listed', suite: 'real')
-foreach name, suite : {'unit': 'fast', 'unit server': 'real'}
+foreach name, suite : {'unit': 'fast', 'unit server': 'real', 'replay': ['fast', 'fuzz']}
   test(name, find_program('sh'), args: ['-c', 'echo >>"$0.runs"', name, meson.project_build_root()], suite: suite)
 endforeach
 """
@@ -122,14 +122,15 @@ def checks(build):
 def tier_checks(build, sanitized):
     status, output, runs = run(build)
     yield "the quick tier runs the unit tests and the listed programs, and says what it left out", \
-        status == 0 and set(runs) == {"unit", "listed"} and "and 1 test programs" in output, output
+        status == 0 and set(runs) == {"unit", "listed"} and "and 2 test programs" in output, output
     status, output, runs = run(build, "--rest", sanitized=sanitized)
     yield "the rest repeats nothing, and has the unit tests with sanitizers", \
-        set(runs) == {"unit server"} and os.path.exists(sanitized + "/unit.runs"), output
-    yield "its last line counts each test of both runs once", output.endswith("\n4 passed, 0 failed, 1 flaky\n"), output
+        set(runs) == {"unit server"} and all(os.path.exists("%s/%s.runs" % (sanitized, name)) for name in ("unit", "replay")), \
+        output
+    yield "its last line counts each test of both runs once", output.endswith("\n5 passed, 0 failed, 1 flaky\n"), output
     yield "it says how many results are old", "of 1 programs are from the last run" in output, output
     status, output, runs = run(build, "--all")
-    yield "--all runs a program that is in no list", set(runs) == {"unit", "listed", "unit server"}, output
+    yield "--all runs a program that is in no list", set(runs) == {"unit", "replay", "listed", "unit server"}, output
     status, output, runs = run(build, "unit")
     yield "a whole name selects one program", set(runs) == {"unit"}, output
 
