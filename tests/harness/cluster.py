@@ -114,6 +114,12 @@ class Cluster:
             m.wait_ready(30)
         return time.monotonic() - began
 
+    def serve_clients(self):
+        """Gives each member a client port, and returns the cluster."""
+        for m in self.members:
+            m.serve_clients()
+        return self
+
     def roots(self):
         return [m.root for m in self.members if m.runs()]
 

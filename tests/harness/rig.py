@@ -12,6 +12,7 @@ import tempfile
 import time
 
 from harness import tap
+from harness.ports import free_ports
 
 READY = "ready to serve client requests"
 PATIENT = "timeout=%ds" % (5 * tap.SLOW)  # the default, scaled: for mounts whose calls must succeed
@@ -212,6 +213,11 @@ def await_growth(path, size):
             return
 
 
+def client_flags(url):
+    """The flags with which keelfs or etcd serves clients at the URL."""
+    return ["--listen-client-urls", url, "--advertise-client-urls", url]
+
+
 class Node:
     """One `keelfs server` process.
 
@@ -234,6 +240,14 @@ class Node:
         self.process = None
         self.pid = None
         self.log_from = 0
+
+    def serve_clients(self, url=None):
+        """Serves clients from the next start on, by default at a free port. Sets url, endpoint and port, and returns the node."""
+        self.url = url or "http://127.0.0.1:%d" % free_ports(1)[0]
+        self.endpoint = self.url.partition("://")[2]
+        self.port = int(self.url.rpartition(":")[2])
+        self.arguments += client_flags(self.url)
+        return self
 
     def command(self):
         command = self.wrap + [self.binary or keelfs(), "server", "--data-dir", self.data]

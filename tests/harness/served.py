@@ -4,20 +4,18 @@ import json
 import os
 import subprocess
 
-from harness import rig, tap
+from harness import etcdctl, rig, tap
 from harness.ports import free_ports
 from harness.tap import expect
 
 
 def ctl(member, *words, check=True, timeout=60 * tap.SLOW):
     """Runs etcdctl and returns its output."""
-    rig.need_program("etcdctl")
-    done = subprocess.run(["etcdctl", "--endpoints", member.url, "--command-timeout", "%ds" % timeout, *words],
-                          env=dict(os.environ, ETCDCTL_API="3"), capture_output=True, text=True,
-                          timeout=timeout + 5 * tap.SLOW)
+    limits = {"seconds": timeout, "timeout": timeout + 5 * tap.SLOW}
     if check:
-        expect(done.returncode == 0, "etcdctl %s: %s" % (" ".join(words), done.stdout + done.stderr))
-    return done.stdout if check else done.stdout + done.stderr
+        return etcdctl.run(member.url, *words, **limits)
+    done = etcdctl.attempt(member.url, *words, **limits)
+    return done.stdout + done.stderr
 
 
 def keelfs(*words):
@@ -40,8 +38,7 @@ class Member(rig.Node):
         super().__init__(base=folder, mounts=(), data=data,
                          arguments=["--name", self.name, "--initial-advertise-peer-urls", mine,
                                     "--listen-peer-urls", mine, "--initial-cluster-token", "test",
-                                    "--initial-cluster", self.initial, "--listen-client-urls", self.url,
-                                    "--advertise-client-urls", self.url, *arguments])
+                                    "--initial-cluster", self.initial, *rig.client_flags(self.url), *arguments])
 
 
 def members_of(base, size, arguments=()):
@@ -73,10 +70,8 @@ def fill(member, count=200, size=2000, prefix="k", step=50):
     value = "v" * size
     for n in range(0, count, step):
         puts = "".join("put %s%05d %s\n" % (prefix, i, value) for i in range(n, min(n + step, count)))
-        done = subprocess.run(["etcdctl", "--endpoints", member.url, "--command-timeout", "%ds" % (60 * tap.SLOW),
-                               "txn"], input="\n%s\n\n" % puts,
-                              env=dict(os.environ, ETCDCTL_API="3"), capture_output=True, text=True)
-        expect("SUCCESS" in done.stdout, done.stdout + done.stderr)
+        output = etcdctl.run(member.url, "txn", input="\n%s\n\n" % puts)
+        expect("SUCCESS" in output, output)
 
 
 def status(member):

@@ -7,9 +7,8 @@ import mmap
 import os
 import re
 import time
-import urllib.request
 
-from harness import calls, tap
+from harness import calls, metrics, tap
 
 
 def eventually(check, limit=10):
@@ -98,7 +97,4 @@ def for_sleep(pid, where="nanosleep|poll|select|futex"):
 
 def for_watcher(url):
     """Waits until the member whose metrics are at the URL serves a watch."""
-    def serves():
-        with urllib.request.urlopen(url + "/metrics") as answer:
-            return re.search(rb"^etcd_debugging_mvcc_watcher_total [1-9]", answer.read(), re.M)
-    tap.wait_until(serves, 10, "a watch", pause=0.05)
+    tap.wait_until(lambda: metrics.value(url, "etcd_debugging_mvcc_watcher_total") > 0, 10, "a watch", pause=0.05)
