@@ -8,7 +8,7 @@ import signal
 import subprocess
 import threading
 
-from harness import calls, ports, remote, rig, tap
+from harness import calls, remote, rig, tap
 from harness.hidden import HIDEPID, NO_PTRACE, PID_NAMESPACE, published, run, served
 from harness.tap import expect, expect_equal, test
 
@@ -333,11 +333,9 @@ def an_emptied_directory_stays_while_a_hidden_process_watches_it(base):
         os.mkdir(base + "/" + name)
         for path in (base, base + "/" + name):
             os.chmod(path, 0o755)
-        url = "http://127.0.0.1:%d" % ports.free_ports(1)[0]
-        with contextlib.closing(rig.Node(base + "/" + name, wrap=wrap, mount_options="dmode=0777",
-                                         arguments=["--listen-client-urls", url, "--advertise-client-urls", url])) as node:
+        with contextlib.closing(rig.Node(base + "/" + name, wrap=wrap, mount_options="dmode=0777").serve_clients()) as node:
             node.start()
-            remote.run("--endpoints", url, "--command-timeout=60s", "put", "/d/old", "value")
+            remote.run("--endpoints", node.url, "--command-timeout=60s", "put", "/d/old", "value")
             expect_equal(run(PLAIN_USER, "/usr/bin/python3", "-ISc", WATCHER, *node.mounts), "[]\nb'new'\n", name)
 
 

@@ -2,27 +2,9 @@
 """Compares `.keelfs` with what the client port reports."""
 
 import os
-import re
-import urllib.request
 
-from harness import calls, remote, rig, tap
+from harness import calls, metrics, remote, rig, tap
 from harness.tap import expect, expect_equal, test
-
-
-def samples(text):
-    """name{labels} -> value"""
-    return {line.rpartition(" ")[0]: float(line.rpartition(" ")[2])
-            for line in text.splitlines() if line and line[0] != "#"}
-
-
-def of_mount(root):
-    """The metrics of one mount, by name."""
-    found = {}
-    for name, value in samples(calls.read(root + "/.keelfs/metrics").decode()).items():
-        match = re.fullmatch(r'keelfs_mount_(\w+)\{mount="(.*)"\}', name)
-        if match and match.group(2) == root:
-            found[match.group(1)] = value
-    return found
 
 
 @test(limit=60)
@@ -32,27 +14,26 @@ def metrics_are_a_file_too(base):
     for mount in server.mounts:
         os.mkdir(mount)
     server.start()
-    with urllib.request.urlopen("http://%s/metrics" % server.endpoint) as answer:
-        there = samples(answer.read().decode())
-    here = samples(calls.read(server.mounts[0] + "/.keelfs/metrics").decode())
+    there = metrics.samples(server.endpoint)
+    here = metrics.samples(server.mounts[0])
     expect_equal(sorted(there.keys() ^ here.keys()), [], "what only one of them has")
     calls.put(server.mounts[0] + "/f", b"x" * 100000)
-    tap.wait_until(lambda: of_mount(server.mounts[0])["open_files_bytes"] == 0, 10, "the release of the file")
-    before = of_mount(server.mounts[0])
+    tap.wait_until(lambda: metrics.of_mount(server.mounts[0])["open_files_bytes"] == 0, 10, "the release of the file")
+    before = metrics.of_mount(server.mounts[0])
     expect_equal((before["has_leader"], before["open_files_bytes"]), (1, 0))
     files = [os.open(server.mounts[0] + "/f", os.O_RDONLY) for _ in range(50)]
-    after = of_mount(server.mounts[0])
+    after = metrics.of_mount(server.mounts[0])
     expect_equal(after["open_files"] - before["open_files"], 50)
     expect(after["requests_total"] - before["requests_total"] >= 50, "each open is a request")
     expect_equal(after["open_files_bytes"], 100000, "bytes that 50 descriptors of one file keep")
-    expect_equal(of_mount(server.mounts[1])["open_files_bytes"], 0)
+    expect_equal(metrics.of_mount(server.mounts[1])["open_files_bytes"], 0)
     for fd in files:
         os.close(fd)
     mount = remote.Remote(base, server.endpoint)
     mount.start()
-    figures = of_mount(mount.root)
+    figures = metrics.of_mount(mount.root)
     expect_equal(figures["revision"], after["revision"])
-    expect("process_resident_memory_bytes" in calls.read(mount.root + "/.keelfs/metrics").decode(), "the process")
+    expect("process_resident_memory_bytes" in metrics.page(mount.root), "the process")
     expect_equal(remote.end(mount), 0)
     server.stop()
 

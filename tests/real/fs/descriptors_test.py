@@ -9,7 +9,7 @@ import signal
 import subprocess
 import tempfile
 
-from harness import calls, cluster, inotify, ports, rig, tap
+from harness import calls, cluster, etcdctl, inotify, ports, rig, tap
 from harness.tap import expect, expect_equal, test
 
 
@@ -158,7 +158,7 @@ def a_bind_mounted_file_stays_readable(_tree):
     if os.geteuid() != 0:
         raise tap.Skip("bind mounts need root")
     url = "http://127.0.0.1:%d" % ports.free_ports(1)[0]
-    with own_node(arguments=["--listen-client-urls", url, "--advertise-client-urls", url]) as node:
+    with own_node(arguments=rig.client_flags(url)) as node:
         a, b = node.mounts
         inside = node.base + "/inside"
         calls.put(inside, b"")
@@ -171,8 +171,7 @@ def a_bind_mounted_file_stays_readable(_tree):
                 expect_equal((os.stat(inside).st_size, calls.read(inside)), (3, b"old"))
                 tap.settle(0.2)  # the mount fetches the last value after a delay
                 calls.put(a + "/other", b"x")
-                subprocess.run(["etcdctl", "--endpoints", url, "compaction", str(calls.revision(a))], check=True,
-                               stdout=subprocess.DEVNULL)
+                etcdctl.run(url, "compaction", str(calls.revision(a)))
                 expect_equal(calls.read(inside), b"old", "after a compaction")
                 expect(calls.errno_of(os.open, inside, os.O_WRONLY) != "ok", "a write would be lost")
             finally:

@@ -10,9 +10,8 @@ import sqlite3
 import subprocess
 import sys
 import threading
-import urllib.request
 
-from harness import calls, remote, rig, tap
+from harness import calls, metrics, remote, rig, tap
 from harness.tap import expect, expect_equal, test
 
 KB = 1 << 10
@@ -61,9 +60,7 @@ def keelfs(server, *words):
 
 def stored(server):
     keelfs(server, "endpoint", "hashkv")  # flushes
-    with urllib.request.urlopen("http://%s/metrics" % server.endpoint) as response:
-        lines = response.read().decode().splitlines()
-    return next(int(float(x.split()[1])) for x in lines if x.startswith("etcd_mvcc_db_total_size_in_use_in_bytes "))
+    return int(metrics.value(server.endpoint, "etcd_mvcc_db_total_size_in_use_in_bytes"))
 
 
 def write_scattered(path, flags=os.O_WRONLY):

@@ -3,18 +3,16 @@
 on a local disk and on a mount, and must print the same. The other mount must then show what the first one does."""
 
 import os
-import re
 import stat
 import subprocess
 import time
 
-from harness import calls, rig, tap
+from harness import calls, etcdctl, rig, tap
 from harness.inotify import Watcher
 from harness.tap import expect, expect_equal, test
 
 USER = "setpriv --reuid 4001 --regid 4002 --groups 4003,4004"
 STRANGER = "setpriv --reuid 4101 --regid 4102 --clear-groups"
-ETCDCTL = ("etcdctl", "--dial-timeout=%ds" % (2 * tap.SLOW), "--command-timeout=%ds" % (5 * tap.SLOW))
 
 
 class Trees(rig.TwoMounts):
@@ -414,16 +412,12 @@ def keys_made_over_the_api_have_the_mounts_defaults(tree, local):
     """That holds until attributes are set. Later puts keep those, except the times."""
     rig.need_program("etcdctl")
     node = rig.Node(base=tree.node.base + "/defaults", mounts=("m",),
-                    arguments=["--listen-client-urls", "http://127.0.0.1:0", "--advertise-client-urls",
-                               "http://127.0.0.1:1"],
-                    mount_options="fmode=0640,dmode=0711,uid=12,gid=34")
+                    mount_options="fmode=0640,dmode=0711,uid=12,gid=34").serve_clients()
     try:
         node.start()
-        end = re.findall(r"listening at http://([\d.:]+)", node.output())[0]
 
         def put(value):
-            subprocess.run([*ETCDCTL, "--endpoints", end, "put", "/d/f", value], check=True,
-                           stdout=subprocess.DEVNULL)
+            etcdctl.run(node.url, "put", "/d/f", value)
 
         def shown(name):
             s = os.stat(node.mounts[0] + name)
@@ -442,12 +436,10 @@ def keys_made_over_the_api_have_the_mounts_defaults(tree, local):
         expect_equal((shown("/d"), os.listdir(node.mounts[0] + "/d")), ((0o700, 12, 34), []), "it was given something")
         link = node.mounts[0] + "/d/l"
         os.symlink("1", link)
-        expect_equal(subprocess.run([*ETCDCTL, "--endpoints", end, "get", "--print-value-only", "/d/l"], check=True,
-                                    stdout=subprocess.PIPE).stdout, b"1\n", "the value of a link")
+        expect_equal(etcdctl.run(node.url, "get", "--print-value-only", "/d/l", text=False), b"1\n", "the value of a link")
 
         def put_link(value):
-            subprocess.run([*ETCDCTL, "--endpoints", end, "put", "/d/l", "--", value], check=True,
-                           stdout=subprocess.DEVNULL)
+            etcdctl.run(node.url, "put", "/d/l", "--", value)
         watcher = Watcher()
         watcher.add(node.mounts[0] + "/d")
         put_link("2")

@@ -6,11 +6,10 @@ import contextlib
 import fcntl
 import itertools
 import os
-import re
 import subprocess
 import time
 
-from harness import cached, calls, cluster, rig, tap
+from harness import cached, calls, cluster, metrics, rig, tap
 from harness.cached import figures, requests_of, warm
 from harness.handover import hand_over
 from harness.tap import expect, expect_equal, test
@@ -51,7 +50,7 @@ def unchanged_files_need_few_requests(base):
 @test(limit=120)
 def a_leased_file_is_opened_without_a_store_read_and_is_not_stale(base):
     def store_reads():
-        return int(re.search(rb"^etcd_mvcc_range_total (\d+)$", calls.read(root + "/.keelfs/metrics"), re.M)[1])
+        return metrics.value(root, "etcd_mvcc_range_total")
 
     def is_kept(value):
         before = store_reads()
@@ -64,8 +63,8 @@ def a_leased_file_is_opened_without_a_store_read_and_is_not_stale(base):
         path = prepare(root, node.api)
         tap.wait_until(lambda: is_kept(OLD), 60, "opens without reads from the store")
         with open(path, "rb"):
-            held = re.search(rb"^keelfs_mount_open_files_bytes\S* (\d+)$", calls.read(root + "/.keelfs/metrics"), re.M)[1]
-            expect_equal(int(held), len(OLD), "the bytes of an open file that shares the kept value")
+            held = metrics.of_mount(root)["open_files_bytes"]
+            expect_equal(held, len(OLD), "the bytes of an open file that shares the kept value")
         for value, write in ((b"api", lambda v: node.api.put(NAME, v)), (b"own", lambda v: calls.put(path, v))):
             write(value)
             warm(root, path)

@@ -8,10 +8,8 @@ import struct
 import subprocess
 import threading
 import time
-import urllib.request
 
-from harness import calls, cluster, rig, tap
-from harness.ports import free_ports
+from harness import calls, cluster, etcdctl, metrics, rig, tap
 from harness.tap import expect, expect_equal, test
 
 MB = 1 << 20
@@ -29,27 +27,13 @@ class Large(cluster.Cluster):
     """Members that also serve client URLs."""
 
     def __init__(self, base, size):
-        self.clients = ["http://127.0.0.1:%d" % port for port in free_ports(size)]
         super().__init__(base, size, cluster.patient())
-        for m, url in zip(self.members, self.clients):
-            m.url = url
-            m.arguments += ["--listen-client-urls", url, "--advertise-client-urls", url]
-
-    def etcdctl(self, *words):
-        return subprocess.run(["etcdctl", "--endpoints", self.clients[0], "--command-timeout=%ds" % (60 * tap.SLOW), *words],
-                              check=True, capture_output=True, env={**os.environ, "ETCDCTL_API": "3"}).stdout
-
-
-def measured(m, name):
-    """One number of /metrics."""
-    with urllib.request.urlopen(m.url + "/metrics") as answer:
-        lines = answer.read().decode().splitlines()
-    return [int(float(line.split()[1])) for line in lines if line.startswith(name + " ")][0]
+        self.serve_clients()
 
 
 def written(m):
     """The bytes written to the member's WAL."""
-    return measured(m, "etcd_disk_wal_write_bytes_total")
+    return metrics.value(m.url, "etcd_disk_wal_write_bytes_total")
 
 
 def settled(m):
@@ -67,12 +51,12 @@ def begin(c, writer, data):
     calls.put(writer.root + "/first", data[:MB])
     c.agree()
     name = "etcd_mvcc_db_total_size_in_use_in_bytes"
-    before = [measured(m, name) for m in c.members]
+    before = [metrics.value(m.url, name) for m in c.members]
     outcome = []
     thread = threading.Thread(target=lambda: outcome.append(calls.errno_of(calls.put, writer.root + "/big", data)),
                               daemon=True)
     thread.start()
-    tap.wait_until(lambda: all(measured(m, name) > b + 3 * MB for m, b in zip(c.members, before)), 30,
+    tap.wait_until(lambda: all(metrics.value(m.url, name) > b + 3 * MB for m, b in zip(c.members, before)), 30,
                    "some of it on all members")
     expect_equal(outcome, [])
     return thread, outcome
@@ -90,7 +74,8 @@ def a_file_of_60_mb_is_the_same_everywhere(base):
         for m in (two, three):
             expect(calls.read(m.root + "/big") == data, "%s has other bytes" % m.name)
         os.rename(two.root + "/big", two.root + "/renamed")
-        expect(c.etcdctl("get", "/renamed", "--print-value-only") == data + b"\n", "the API gives other bytes")
+        expect(etcdctl.run(c.members[0].url, "get", "/renamed", "--print-value-only", text=False) == data + b"\n",
+               "the API gives other bytes")
         three.kill()
         three.start(30)
         expect(calls.read(three.root + "/renamed") == data, "other bytes after a restart")
@@ -152,7 +137,7 @@ def entry_sizes(m):
 def stored(m):
     """Bytes of its store in use, after a flush."""
     keelfs("--endpoints", m.url, "--command-timeout=60s", "endpoint", "hashkv")
-    return measured(m, "etcd_mvcc_db_total_size_in_use_in_bytes")
+    return metrics.value(m.url, "etcd_mvcc_db_total_size_in_use_in_bytes")
 
 
 def keelfs(*words):

@@ -7,14 +7,13 @@ import functools
 import mmap
 import os
 import random
-import re
 import shutil
 import signal
 import stat
 import subprocess
 import time
 
-from harness import calls, cluster, handover, remote, rig, served, tap, waits
+from harness import calls, cluster, handover, metrics, remote, rig, served, tap, waits
 from harness.inotify import Watcher
 from harness.remote import Remote, Server
 from harness.tap import expect, expect_equal, test
@@ -62,8 +61,7 @@ class Site(contextlib.ExitStack):
 
     def metric(self, name):
         """Of the noopen mount. On a member it is read through the other mount."""
-        text = calls.read((self.w if self.kind == "member" else self.r) + "/.keelfs/metrics").decode()
-        return int(re.search(r'^keelfs_mount_%s{[^}]*/r"} (\d+)' % name, text, re.M).group(1))
+        return metrics.of_mount(self.r, self.w if self.kind == "member" else self.r)[name]
 
     def settle(self):
         """Waits until the mount has received and replayed all changes."""

@@ -7,7 +7,7 @@ import json
 import os
 import subprocess
 
-from harness import calls, ports, rig, tap, waits
+from harness import calls, etcdctl, rig, tap, waits
 from harness.tap import expect, expect_equal, test
 
 TREE = """
@@ -67,9 +67,7 @@ def a_revision_is_a_directory(tree):
 
 @test(limit=60, needs=("etcdctl",))
 def compacted_and_future_revisions_are_refused(_tree):
-    port = ports.free_ports(1)[0]
-    url = "http://127.0.0.1:%d" % port
-    node = rig.Node(mounts=("m",), arguments=["--listen-client-urls", url, "--advertise-client-urls", url])
+    node = rig.Node(mounts=("m",)).serve_clients()
     root = node.mounts[0]
     at = root + "/.keelfs/at/"
     try:
@@ -78,8 +76,7 @@ def compacted_and_future_revisions_are_refused(_tree):
             calls.put(root + "/f", b"%d" % value)
         last = calls.revision(root)
         with open(at + "%d/f" % (last - 3), "rb") as early:
-            subprocess.run(["etcdctl", "--endpoints", url, "compaction", str(last - 1)], check=True,
-                           stdout=subprocess.DEVNULL, env={**os.environ, "ETCDCTL_API": "3"})
+            etcdctl.run(node.url, "compaction", str(last - 1))
             expect_equal(early.read(), b"1", "a file that was open before the compaction")
         expect_equal(calls.read(at + "%d/f" % (last - 1)), b"3", "the compacted revision")
         expect_equal(calls.errno_of(os.stat, at + str(last - 2)), "ESTALE", "before it")

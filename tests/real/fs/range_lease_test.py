@@ -9,9 +9,8 @@ import subprocess
 import sys
 import threading
 import time
-import urllib.request
 
-from harness import calls, release, remote, rig, served, tap
+from harness import calls, metrics, release, remote, rig, served, tap
 from harness.ports import free_ports
 from harness.tap import expect, expect_equal, test
 
@@ -21,10 +20,7 @@ LEASES, DELAYED = "keelfs_range_leases_total", "keelfs_range_lease_delayed_write
 
 def total(members, *words):
     """Adds up the members' metrics whose lines contain all the words."""
-    lines = []
-    for member in members:
-        with urllib.request.urlopen(member.url + "/metrics") as response:
-            lines += response.read().decode().splitlines()
+    lines = [line for member in members for line in metrics.page(member.url).splitlines()]
     return sum(float(line.split()[-1]) for line in lines if line[0] != "#" and all(w in line for w in words))
 
 

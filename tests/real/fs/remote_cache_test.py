@@ -81,11 +81,8 @@ class Site(contextlib.ExitStack):
 
 
 def three_members(base):
-    group = cluster.Cluster(base, options=cluster.PATIENT)
-    endpoints = ["127.0.0.1:%d" % port for port in free_ports(3)]
-    for member, endpoint in zip(group.members, endpoints):
-        member.arguments += ["--listen-client-urls=http://" + endpoint, "--advertise-client-urls=http://" + endpoint]
-    return group, endpoints
+    group = cluster.Cluster(base, options=cluster.PATIENT).serve_clients()
+    return group, [member.endpoint for member in group.members]
 
 
 def starts_from_the_cache_and_catches_up(site):

@@ -51,12 +51,8 @@ def expect_refused(base, endpoints, cause, *flags):
 
 @test(limit=90)
 def a_read_moves_on_from_a_member_that_hangs(base):
-    group = cluster.Cluster(base)
-    endpoints = {}
-    for member, port in zip(group.members, free_ports(3)):
-        url = "http://127.0.0.1:%d" % port
-        member.arguments += ["--listen-client-urls", url, "--advertise-client-urls", url]
-        endpoints[url[7:]] = member
+    group = cluster.Cluster(base).serve_clients()
+    endpoints = {member.endpoint: member for member in group.members}
     with group:
         followers = [e for e, member in endpoints.items() if member is not group.leader()]
         with contextlib.closing(Remote(base, ",".join(followers), mount_options="timeout=10s")) as mount:

@@ -11,9 +11,8 @@ import struct
 import subprocess
 import threading
 import time
-import urllib.request
 
-from harness import calls, release, remote, rig, tap
+from harness import calls, metrics, release, remote, rig, tap
 from harness.inotify import Watcher
 from harness.remote import Remote, Server
 from harness.tap import expect, expect_equal, test
@@ -59,8 +58,7 @@ class Site(contextlib.ExitStack):
         return mount.root
 
     def metrics(self):
-        with urllib.request.urlopen("http://%s/metrics" % self.server.endpoint) as page:
-            text = page.read().decode()
+        text = metrics.page(self.server.endpoint)
         self.metrics_bytes += len(text)
         return text
 

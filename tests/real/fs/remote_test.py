@@ -10,7 +10,7 @@ import socket
 import subprocess
 import time
 
-from harness import calls, cluster, remote, rig, tap
+from harness import calls, cluster, etcdctl, remote, rig, tap
 from harness.inotify import Watcher
 from harness.remote import Remote, Server
 from harness.tap import expect, expect_equal, test
@@ -22,13 +22,6 @@ except ImportError:
 
 KINDS = ("keelfs", "etcd")
 TIMEOUT = "--command-timeout=%ds" % (10 * tap.SLOW)
-
-
-def etcdctl(endpoints, *words):
-    done = subprocess.run(["etcdctl", "--endpoints", endpoints, TIMEOUT, *words],
-                          env=dict(os.environ, ETCDCTL_API="3"), capture_output=True, text=True)
-    expect_equal(done.returncode, 0, "etcdctl %s: %s" % (" ".join(words), done.stderr))
-    return done.stdout
 
 
 def mounted(base, kind, mount_options=rig.PATIENT, **more):
@@ -58,7 +51,7 @@ def it_goes_to_the_background_once_mounted(base):
     done = remote.run("mount", "--log-file", log, server.endpoint, point)
     expect_equal((done.returncode, done.stdout, done.stderr), (0, "", ""), "status and output")
     calls.put(point + "/f", b"v")
-    expect_equal(etcdctl(server.endpoint, "get", "/f", "--print-value-only"), "v\n")
+    expect_equal(etcdctl.run(server.endpoint, "get", "/f", "--print-value-only"), "v\n")
     subprocess.run(["umount", point], check=True)
 
     def ended():
@@ -144,7 +137,7 @@ def calls_time_out_without_the_server_and_work_again_afterwards(base):
         tap.wait_until(lambda: calls.errno_of(calls.read, mount.root + "/f") == "ok", 15, "an answer of " + kind)
         expect_equal(cluster.retry(calls.read, mount.root + "/f"), b"before")
         cluster.retry(calls.put, mount.root + "/g", b"after")
-        expect_equal(etcdctl(server.endpoint, "get", "/g", "--print-value-only"), "after\n", kind)
+        expect_equal(etcdctl.run(server.endpoint, "get", "/g", "--print-value-only"), "after\n", kind)
         expect_equal(remote.end(mount), 0, "exit status")
         server.close()
 
@@ -191,9 +184,9 @@ def compacted_changes_are_reported_as_a_difference(base):
             calls.put(mount.root + "/d/" + name, b"old")
         watcher = Watcher()
         watcher.add(mount.root + "/d")
-        etcdctl(server.endpoint, "put", "/d/mark", "")  # its events follow those of the files above
+        etcdctl.run(server.endpoint, "put", "/d/mark", "")  # its events follow those of the files above
         expect_event(watcher, "CLOSE_WRITE", "mark")
-        etcdctl(server.endpoint, "del", "/d/mark")
+        etcdctl.run(server.endpoint, "del", "/d/mark")
         expect_event(watcher, "DELETE", "mark")
         watcher.seen.clear()
         server.stop()
@@ -201,14 +194,14 @@ def compacted_changes_are_reported_as_a_difference(base):
         urls = [word.replace(":%d" % server.port, ":%d" % elsewhere.port) for word in server.arguments]
         elsewhere.arguments = urls
         elsewhere.start()
-        etcdctl(elsewhere.endpoint, "del", "/d/gone")
-        etcdctl(elsewhere.endpoint, "put", "/d/changed", "new")
-        etcdctl(elsewhere.endpoint, "put", "/d/made", "new")
+        etcdctl.run(elsewhere.endpoint, "del", "/d/gone")
+        etcdctl.run(elsewhere.endpoint, "put", "/d/changed", "new")
+        etcdctl.run(elsewhere.endpoint, "put", "/d/made", "new")
         for _ in range(3):
-            etcdctl(elsewhere.endpoint, "put", "/other", "x")
-        fields = etcdctl(elsewhere.endpoint, "get", "/other", "-w", "fields")
+            etcdctl.run(elsewhere.endpoint, "put", "/other", "x")
+        fields = etcdctl.run(elsewhere.endpoint, "get", "/other", "-w", "fields")
         revision = int(fields.split('"Revision" : ')[1].split()[0])
-        etcdctl(elsewhere.endpoint, "compaction", str(revision))
+        etcdctl.run(elsewhere.endpoint, "compaction", str(revision))
         elsewhere.stop()
         server.start()
         for event in (("CLOSE_WRITE", "made"), ("CLOSE_WRITE", "changed"), ("DELETE", "gone")):
@@ -231,12 +224,12 @@ def a_cluster_whose_history_restarts_is_followed(base):
     server.stop()
     subprocess.run(["rm", "-r", server.data], check=True)
     server.start()
-    etcdctl(server.endpoint, "put", "/new", "v")
+    etcdctl.run(server.endpoint, "put", "/new", "v")
     tap.wait_until(lambda: calls.errno_of(os.listdir, mount.root) == "ok" and os.listdir(mount.root) == ["new"], 20,
                    "the new cluster's tree")
     expect_equal(calls.read(mount.root + "/new"), b"v")
     calls.put(mount.root + "/g", b"v")
-    expect_equal(etcdctl(server.endpoint, "get", "/g", "--print-value-only"), "v\n")
+    expect_equal(etcdctl.run(server.endpoint, "get", "/g", "--print-value-only"), "v\n")
     expect_equal(remote.end(mount), 0, "exit status")
     server.close()
 
@@ -263,10 +256,10 @@ def read_log(log, count=None):
 def restore_behind_a_paused_mount(base, kind):
     server, mount = mounted(base, kind)
     backup, root = os.path.join(server.base, "backup.db"), mount.root
-    etcdctl(server.endpoint, "put", "/kept", "kept")
-    etcdctl(server.endpoint, "snapshot", "save", backup)
+    etcdctl.run(server.endpoint, "put", "/kept", "kept")
+    etcdctl.run(server.endpoint, "snapshot", "save", backup)
     for key, value in (("/same", "lost"), ("/lost", "1"), ("/last", "1")):
-        etcdctl(server.endpoint, "put", key, value)
+        etcdctl.run(server.endpoint, "put", key, value)
     past = root + "/.keelfs/at/4"
     for directory in (root, past):
         expect_equal(calls.read(directory + "/same"), b"lost")
@@ -289,7 +282,7 @@ def restore_behind_a_paused_mount(base, kind):
         server.start()
         # The same revisions again, and the last of them with the same change.
         for key, value in (("/same", "true"), ("/new", "1"), ("/last", "1"), ("/more", "1")):
-            etcdctl(server.endpoint, "put", key, value)
+            etcdctl.run(server.endpoint, "put", key, value)
     finally:
         mount.process.send_signal(signal.SIGCONT)
     tap.wait_until(lambda: calls.errno_of(os.listdir, root) == "ok", 30, "a listing")
@@ -303,7 +296,7 @@ def restore_behind_a_paused_mount(base, kind):
     if kind == "etcd":
         expect_equal(os.stat(root + "/same").st_mode & 0o777, 0o600, "the mode")
     calls.put(root + "/same", b"written")
-    expect_equal(etcdctl(server.endpoint, "get", "/same", "--print-value-only"), "written\n")
+    expect_equal(etcdctl.run(server.endpoint, "get", "/same", "--print-value-only"), "written\n")
     expect_equal(remote.end(mount), 0, "exit status")
     server.close()
 
@@ -321,7 +314,7 @@ def log_readers_survive_a_restart_but_not_a_new_history(base):
     for _ in range(6):  # more than the mount buffers for a reader
         calls.put(mount.root + "/large", b"x" * 1000000)
     for value in "12":
-        etcdctl(server.endpoint, "put", "/small", value)
+        etcdctl.run(server.endpoint, "put", "/small", value)
         expect_equal([line["value"] for line in read_log(current, 1)[0]], [value])
         server.stop()
         if value == "2":
@@ -338,13 +331,13 @@ def log_readers_survive_a_restart_but_not_a_new_history(base):
 def a_prefix_is_all_that_is_shown(base):
     server = Server(base=base, kind="etcd")
     server.start()
-    etcdctl(server.endpoint, "put", "/config/a", "1")
-    etcdctl(server.endpoint, "put", "/other", "2")
+    etcdctl.run(server.endpoint, "put", "/config/a", "1")
+    etcdctl.run(server.endpoint, "put", "/other", "2")
     mount = Remote(base, "http://" + server.endpoint, mount_options="prefix=/config/")
     mount.start()
     expect_equal(os.listdir(mount.root), ["a"])
-    etcdctl(server.endpoint, "put", "/config/b", "1")
-    etcdctl(server.endpoint, "put", "/other", "3")
+    etcdctl.run(server.endpoint, "put", "/config/b", "1")
+    etcdctl.run(server.endpoint, "put", "/other", "3")
     expect_equal(sorted(os.listdir(mount.root)), ["a", "b"])
     expect_equal(subprocess.run(["flock", "-n", mount.root + "/a", "true"]).returncode, 0, "a lock")
     expect_equal(remote.end(mount), 0, "exit status")
@@ -498,7 +491,7 @@ def writes_to_a_file_that_has_left_the_prefix_fail(base):
         os.write(fd, b"new")
         expect_equal(calls.errno_of(os.close, fd), "EIO", "close")
         expect_equal(calls.read(whole + "/f"), b"old")
-        for make in lambda: os.mkdir(part + "/d"), lambda: etcdctl(processes[-1].endpoint, "put", "/app/d/k", "1"):
+        for make in lambda: os.mkdir(part + "/d"), lambda: etcdctl.run(processes[-1].endpoint, "put", "/app/d/k", "1"):
             make()
             fd = os.open(part + "/d/new", os.O_WRONLY | os.O_CREAT)
             os.rename(whole + "/app/d", whole + "/d")
@@ -532,8 +525,8 @@ def a_new_mount_enforces_the_stored_mode_of_its_root(base):
         children = [calls.in_child(read_as_stranger, root, wanted) for root in (base + "/own", part.root)]
         expect_equal(calls.join(*children), 0, "reads that did not give " + wanted)
     expect_reads("EACCES")
-    etcdctl(server.endpoint, "del", "--prefix", "/app/")
-    etcdctl(server.endpoint, "put", "/app/f", "public")
+    etcdctl.run(server.endpoint, "del", "--prefix", "/app/")
+    etcdctl.run(server.endpoint, "put", "/app/f", "public")
     expect_reads("ok")  # the default mode holds again
     expect_equal([remote.end(process) for process in (part, server)], [0, 0], "exit statuses")
 
