@@ -23,11 +23,7 @@ def key_of(lease):
 
 
 def serving(base, size):
-    c = cluster.Cluster(base, size, cluster.patient(), ["--bcrypt-cost", "4"])
-    for member, port in zip(c.members, cluster.free_ports(size)):
-        member.port, url = port, "http://127.0.0.1:%d" % port
-        member.arguments += ["--listen-client-urls", url, "--advertise-client-urls", url]
-    return c
+    return cluster.Cluster(base, size, cluster.patient(), ["--bcrypt-cost", "4"]).serve_clients()
 
 
 def send(member, method, token="", **request):

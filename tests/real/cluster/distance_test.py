@@ -24,9 +24,8 @@ def sites(base, round_trip_ms=0):
         group = cluster.Cluster(base, options=cluster.PATIENT, wrap={n: net.wrap(n) for n in (1, 2, 3)})
         peers = ",".join("n%d=http://%s:2380" % (n, net.address(n)) for n in (1, 2, 3))
         for n, m in enumerate(group.members, 1):
-            m.url = "http://%s:2379" % net.address(n)
-            m.arguments += ["--initial-cluster", peers, "--listen-client-urls", m.url, "--advertise-client-urls", m.url,
-                            "--listen-peer-urls=http://%s:2380" % net.address(n),
+            m.serve_clients("http://%s:2379" % net.address(n))
+            m.arguments += ["--initial-cluster", peers, "--listen-peer-urls=http://%s:2380" % net.address(n),
                             "--initial-advertise-peer-urls=http://%s:2380" % net.address(n)]
         with group:
             yield net, group

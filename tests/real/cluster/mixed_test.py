@@ -15,7 +15,7 @@ import struct
 import subprocess
 import time
 
-from harness import calls, cluster, h2, release, rig, tap
+from harness import calls, cluster, etcdctl, h2, release, rig, tap
 from harness.handover import hand_over
 from harness.ports import free_ports
 from harness.tap import expect, expect_equal, test
@@ -70,18 +70,13 @@ class Writer:
 class Mixed(cluster.Cluster):
     def __init__(self, base: str, *binaries: str, arguments: tuple = (), options: dict = cluster.PATIENT) -> None:
         super().__init__(base, options=options, arguments=arguments)
-        for m, binary, port in zip(self.members, binaries, free_ports(3)):
-            m.binary, m.port = binary, port
-            url = "http://127.0.0.1:%d" % port
-            m.arguments += ["--listen-client-urls", url, "--advertise-client-urls", url]
+        for m, binary in zip(self.members, binaries):
+            m.binary = binary
+        self.serve_clients()
         self.logs = []  # of all writers
 
     def etcdctl(self, *words: str, at: list = ()) -> str:
-        ends = ",".join("127.0.0.1:%d" % m.port for m in at or self.members if m.runs())
-        done = subprocess.run(["etcdctl", "--endpoints", ends, "--dial-timeout=60s", "--command-timeout=60s", *words],
-                              capture_output=True, text=True, env={**os.environ, "ETCDCTL_API": "3"})
-        expect_equal(done.returncode, 0, "exit status of etcdctl %s (%s)" % (" ".join(words), done.stderr))
-        return done.stdout
+        return etcdctl.run(",".join(m.endpoint for m in at or self.members if m.runs()), *words)
 
     def led_by(self, m: cluster.Member) -> None:
         if self.leader(60) is not m:

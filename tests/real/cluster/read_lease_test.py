@@ -8,9 +8,8 @@ import re
 import signal
 import threading
 import time
-import urllib.request
 
-from harness import h2, release, rig, served, tap
+from harness import h2, metrics, release, rig, served, tap
 from harness.tap import expect, expect_equal, test
 
 READS = 200
@@ -38,12 +37,6 @@ class Client:
         return int(re.search(rb"v(\d+)\.", answer).group(1))
 
 
-def figures(member):
-    with urllib.request.urlopen(member.url + "/metrics") as answer:
-        lines = [line.rsplit(" ", 1) for line in answer.read().decode().splitlines() if line[0] != "#"]
-    return {name: float(value) for name, value in lines}
-
-
 def members_with(base, *flags):
     """One member for each list of flags."""
     members = served.members_of(base, len(flags))
@@ -59,7 +52,7 @@ def cluster(base):
 def roles(members):
     """The leader and the others."""
     def leader():
-        return next((m for m in members if m.alive() and figures(m)["etcd_server_is_leader"]), None)
+        return next((m for m in members if m.alive() and metrics.samples(m.url)["etcd_server_is_leader"]), None)
     first = tap.wait_until(leader, 20, "a leader")
     return first, [m for m in members if m is not first]
 
@@ -69,7 +62,7 @@ def warm(clients, member):
     def has():
         for client in clients:
             client.get()
-        return figures(member)["keelfs_read_lease_held"]
+        return metrics.samples(member.url)["keelfs_read_lease_held"]
     tap.wait_until(has, 60, "a read lease", pause=0.01)
 
 
@@ -105,10 +98,10 @@ def every_member_answers_reads_itself(base):
         for m in members:
             def all_alone(m=m):
                 warm(clients, m)
-                before = figures(m)["keelfs_read_lease_reads_total"]
+                before = metrics.samples(m.url)["keelfs_read_lease_reads_total"]
                 for _ in range(READS):
                     clients[members.index(m)].get()
-                return figures(m)["keelfs_read_lease_reads_total"] == before + READS
+                return metrics.samples(m.url)["keelfs_read_lease_reads_total"] == before + READS
             tap.wait_until(all_alone, 60, "%d reads in a row that nobody was asked about" % READS)
         for number in range(1, READS):
             clients[number % 3].put(number)
@@ -129,7 +122,7 @@ def nobody_answers_by_a_lease_beside_one_who_counts_otherwise(base):
             end = time.monotonic() + 2
             while time.monotonic() < end:
                 expect_equal([client.get() for client in clients], [7, 7, 7], "what was written")
-            expect_equal([figures(m)["keelfs_read_lease_reads_total"] for m in members[:2]], [0, 0], name)
+            expect_equal([metrics.samples(m.url)["keelfs_read_lease_reads_total"] for m in members[:2]], [0, 0], name)
 
 
 @test(limit=120, needs=("etcdctl",))
@@ -171,7 +164,7 @@ def a_cluster_of_the_second_release_has_them_only_with_the_flag(base):
     with served.Running(members):
         restart([], [], [])
         Client(members[0]).put(1)
-        expect(not any("keelfs_read_lease_held" in figures(m) for m in members), "the upgrade turned them on")
+        expect(not any("keelfs_read_lease_held" in metrics.samples(m.url) for m in members), "the upgrade turned them on")
         restart(["--read-leases"], ["--experimental-read-leases"], ["--feature-gates=ReadLeases=true"])
         for m in members:
             warm([Client(m)], m)
