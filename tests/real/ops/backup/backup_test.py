@@ -6,9 +6,8 @@ import json
 import os
 import shutil
 import subprocess
-import urllib.request
 
-from harness import calls, group, joined, rig, served, tap
+from harness import calls, group, joined, metrics, rig, served, tap
 from harness.tap import expect, expect_equal, test
 
 
@@ -19,9 +18,7 @@ def keelfs(*words):
 
 
 def metric(m, name):
-    with urllib.request.urlopen(m.client_url + "/metrics") as answer:
-        return [float(line.split()[1]) for line in answer.read().decode().splitlines()
-                if line.startswith("keelfs_backup_" + name)][0]
+    return next(value for series, value in metrics.samples(m.client_url).items() if series.startswith("keelfs_backup_" + name))
 
 
 def backups(folder):

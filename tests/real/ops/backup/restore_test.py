@@ -10,7 +10,7 @@ import signal
 import subprocess
 import termios
 
-from harness import calls, group, joined, rig, tap, waits
+from harness import calls, group, joined, metrics, rig, tap, waits
 from harness.inotify import Watcher
 from harness.joined import machines
 from harness.tap import expect, expect_equal, test
@@ -24,7 +24,7 @@ def contains(text, part):
 
 
 def metric(member, name):
-    return float(re.search(r"^keelfs_%s (\S+)$" % name, member.read("cluster/.keelfs/metrics"), re.M)[1])
+    return metrics.value(member.root + "/cluster", "keelfs_" + name)
 
 
 def beside(machine, name):

@@ -11,10 +11,10 @@ import signal
 import stat
 import subprocess
 
-from harness import calls, deployed, joined, release as releases, remote, rig, served, tap
+from harness import calls, deployed, etcdctl, joined, release as releases, remote, rig, served, tap
 from harness.ports import own_network
 from harness.tap import expect, expect_equal, test
-from stored_data_test import NEEDS, RELEASES, Stored, etcdctl, expect_rich, restored_from, unpack
+from stored_data_test import NEEDS, RELEASES, Stored, expect_rich, restored_from, unpack
 
 tap.TESTS.clear()  # stored_data_test's own
 
@@ -217,7 +217,7 @@ def the_previous_release_restores_a_snapshot_from_after_the_upgrade(base):
     with contextlib.closing(Stored(base, "data", 1, 1)) as node:
         node.start(60)
         subprocess.run(["sh", "-ec", "echo 1 >f; echo 2 >>f; chmod 640 f; ln f g"], cwd=node.mounts[0], check=True)
-        etcdctl(node, "snapshot", "save", base + "/snapshot")
+        etcdctl.run(node.client, "snapshot", "save", base + "/snapshot")
     with contextlib.closing(restored_from(base, base + "/snapshot", releases.build())) as node:
         node.start(60)
         found = os.stat(node.mounts[0] + "/g")

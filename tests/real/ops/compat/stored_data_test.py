@@ -15,7 +15,7 @@ import stat
 import subprocess
 import tarfile
 
-from harness import calls, rig, tap
+from harness import calls, etcdctl, rig, tap
 from harness.ports import own_network
 from harness.tap import expect, expect_equal, test
 
@@ -34,8 +34,7 @@ class Stored(rig.Node):
         super().__init__(base=os.path.join(base, "of-" + data), data=os.path.join(base, data), mounts=("m",),
                          mount_options="timeout=60s",
                          arguments=["--name", "n%d" % number,
-                                    "--listen-client-urls", url(number, 36000),
-                                    "--advertise-client-urls", url(number, 36000),
+                                    *rig.client_flags(url(number, 36000)),
                                     "--listen-peer-urls", url(number, 36100),
                                     "--initial-advertise-peer-urls", url(number, 36100),
                                     "--initial-cluster", ",".join(
@@ -52,15 +51,8 @@ def lines_of(path: str) -> list:
         return [json.loads(line) for line in f]
 
 
-def etcdctl(node: Stored, *words: str) -> str:
-    done = subprocess.run(["etcdctl", "--endpoints", node.client, "--dial-timeout=60s", "--command-timeout=60s", *words],
-                          capture_output=True, text=True, env={**os.environ, "ETCDCTL_API": "3"})
-    expect_equal(done.returncode, 0, "exit status of etcdctl (%s)" % done.stderr)
-    return done.stdout
-
-
 def keys(node: Stored, *flags: str) -> list:
-    found = json.loads(etcdctl(node, "get", "", "--from-key", "-w", "json", *flags))["kvs"]
+    found = json.loads(etcdctl.run(node.client, "get", "", "--from-key", "-w", "json", *flags))["kvs"]
     fields = ("key", "value", "create_revision", "mod_revision", "version", "lease")
     return [[kv.get(field) for field in fields] for kv in found]
 
@@ -181,8 +173,8 @@ def rich_record(node: Stored) -> list:
         lines += ["# file: services", 'user.keelfs.default_ttl="%s"' % ttl, "", "%d %d" % (quota.f_blocks, quota.f_frsize)]
     lines.append(digest(".keelfs/at/%d/var/log" % int(calls.read(root + "/first-log-revision"))))
     for command in ("user list", "user get web", "role list", "role get app"):
-        lines += etcdctl(node, "--user", "root:example", *command.split()).splitlines()
-    return lines + etcdctl(node, "--user", "web:example", "get", "/etc/secret").splitlines()
+        lines += etcdctl.run(node.client, "--user", "root:example", *command.split()).splitlines()
+    return lines + etcdctl.run(node.client, "--user", "web:example", "get", "/etc/secret").splitlines()
 
 
 def expect_rich(node: Stored, release: str) -> None:

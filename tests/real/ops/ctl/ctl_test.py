@@ -14,9 +14,8 @@ import signal
 import subprocess
 import tempfile
 import time
-import urllib.request
 
-from harness import calls, remote, rig, tap
+from harness import calls, metrics, remote, rig, tap
 from harness.ports import free_ports
 from harness.tap import expect, expect_equal, test
 
@@ -372,8 +371,7 @@ def without_outages(text):
 
 def wait_for_watchers(server, count=1):
     def watchers():
-        with urllib.request.urlopen("http://%s/metrics" % server.endpoint) as answer:
-            return int(answer.read().split(b"\netcd_debugging_mvcc_watcher_total ")[1].split()[0])
+        return metrics.value(server.endpoint, "etcd_debugging_mvcc_watcher_total")
     tap.wait_until(lambda: watchers() >= count, 20, "%d watchers" % count, 0.02)
 
 

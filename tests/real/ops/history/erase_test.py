@@ -41,8 +41,8 @@ def write_secrets(root):
 def no_member_has_a_deleted_value_afterwards(base):
     ports = free_ports(8)
     urls = ["http://127.0.0.1:%d" % port for port in ports]
-    members = [cluster.Member(base, n, ports[:3] if n < 4 else ports[:4], mount_options="timeout=600s", arguments=[
-        "--listen-client-urls", urls[3 + n], "--advertise-client-urls", urls[3 + n]]) for n in range(1, 5)]
+    members = [cluster.Member(base, n, ports[:3] if n < 4 else ports[:4], mount_options="timeout=600s",
+                              arguments=rig.client_flags(urls[3 + n])) for n in range(1, 5)]
     newcomer = members.pop()
 
     def run(*words, status=0):

@@ -12,7 +12,7 @@ import urllib.error
 import urllib.request
 from pathlib import Path
 
-from harness import h2, joined, rig, served, tap
+from harness import h2, joined, metrics, rig, served, tap
 from harness.h2 import bytes_field
 from harness.tap import expect, expect_equal, test
 
@@ -34,10 +34,6 @@ def post(member, path, token="", **fields):
 def page(member, path):
     with urllib.request.urlopen(member.url + path) as response:
         return response.read().decode()
-
-
-def metric(member, name):
-    return int(re.search(r"^%s (\d+)" % name, page(member, "/metrics"), re.M).group(1))
 
 
 def connect(member):
@@ -229,7 +225,7 @@ def a_stalled_reader_delays_nothing_and_every_record_is_counted(base):
         while lost + written < 500:
             record = json.loads(pipe.readline())
             lost, written = lost + record.get("lost", 0), written + ("call" in record)
-        expect_equal((lost + written, lost), (500, metric(m, "keelfs_access_log_records_lost_total")))
+        expect_equal((lost + written, lost), (500, metrics.value(m.url, "keelfs_access_log_records_lost_total")))
 
 
 @test(limit=60)
@@ -244,14 +240,14 @@ def both_logs_survive_a_full_disk_and_a_rename(base):
         await_records(log, call="Auth/AuthEnable", result="ok")
         fill(disk)
         counters, logins = ("keelfs_log_lines_dropped_total", "keelfs_access_log_records_lost_total"), 0
-        while not all(metric(m, name) for name in counters):
+        while not all(metrics.value(m.url, name) for name in counters):
             for _ in range(20):
                 fail_login()
             logins += 20
         os.unlink(disk + "/filler")
         tap.wait_until(lambda: sum(r.get("lost", r.get("result") == "denied") for r in records(log)) == logins, 10,
                        "a record or a count for each login")
-        tap.wait_until(lambda: metric(m, counters[0]) == sum(
+        tap.wait_until(lambda: metrics.value(m.url, counters[0]) == sum(
             int(r["msg"].split()[0]) for r in records(disk + "/log") if "were dropped" in r["msg"]), 10, "the count")
         for path in log, disk + "/log":
             os.rename(path, path + ".1")

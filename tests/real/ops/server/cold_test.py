@@ -11,7 +11,6 @@ import time
 import urllib.request
 
 from harness import calls, rig, tap
-from harness.ports import free_ports
 from harness.tap import expect, test
 
 KEYS = 12000
@@ -35,9 +34,7 @@ class Cold:
 
     def __init__(self, base):
         rig.need_fuse()
-        self.url = "http://127.0.0.1:%d" % free_ports(1)[0]
-        self.node = rig.Node(base=base, mounts=("a",), arguments=[
-            "--listen-client-urls", self.url, "--advertise-client-urls", self.url])
+        self.node = rig.Node(base=base, mounts=("a",)).serve_clients()
         self.root = self.node.mounts[0]
 
     def __enter__(self):
@@ -61,7 +58,7 @@ class Cold:
         self.node.close()
 
     def ask(self, method, message):
-        request = urllib.request.Request("%s/v3/%s" % (self.url, method), json.dumps(message).encode())
+        request = urllib.request.Request("%s/v3/%s" % (self.node.url, method), json.dumps(message).encode())
         with urllib.request.urlopen(request, timeout=60 * tap.SLOW) as answer:
             return json.loads(answer.read())
 

@@ -6,9 +6,8 @@ import json
 import os
 import re
 import subprocess
-import urllib.request
 
-from harness import joined, rig, tap
+from harness import joined, metrics, rig, tap
 from harness.tap import expect, expect_equal, test
 from status_test import await_status, contains
 
@@ -39,8 +38,8 @@ def shown(machine, *codes):
 
 def await_metric(machine, *codes):
     def exported():
-        with urllib.request.urlopen(machine.url + "/metrics", context=joined.context(machine, machine)) as response:
-            return re.findall(r'keelfs_status_problems{code="(\w+)",severity="warning"} 1', response.read().decode())
+        page = metrics.page(machine.url, joined.context(machine, machine))
+        return re.findall(r'keelfs_status_problems{code="(\w+)",severity="warning"} 1', page)
     tap.wait_until(lambda: sorted(exported()) == sorted(codes), 30, "the metric with %s" % (codes,), pause=0.5)
 
 

@@ -58,7 +58,7 @@ def members(base, hosts):
     cluster = ",".join("n%d=%s" % (n, own[0]) for n, own in enumerate(urls))
     nodes = [rig.Node(os.path.join(base, "n%d" % n), ("m",), mount_options="consistency=available," + rig.PATIENT, arguments=[
         "--name", "n%d" % n, "--initial-cluster", cluster, "--listen-peer-urls", peer,
-        "--initial-advertise-peer-urls", peer, "--listen-client-urls", client, "--advertise-client-urls", client,
+        "--initial-advertise-peer-urls", peer, *rig.client_flags(client),
         "--listen-metrics-urls", metrics]) for n, (peer, client, metrics) in enumerate(urls)]
     tap.AT_END.insert(0, lambda: [node.close() for node in nodes])
     return nodes, ports
@@ -138,7 +138,7 @@ def a_member_listens_once_its_name_resolves(base):
     need_own_network()
     port, = free_ports(1)
     url = "http://late.example:%d" % port
-    node = rig.Node(base, ("m",), arguments=["--listen-client-urls", url, "--advertise-client-urls", url],
+    node = rig.Node(base, ("m",), arguments=rig.client_flags(url),
                     wrap=with_etc(base, {"hosts": "", "nsswitch.conf": "hosts: files\n"}))
     with contextlib.closing(node):
         node.start()
@@ -157,7 +157,7 @@ def a_silent_name_server_delays_neither_the_start_nor_the_stop(base):
     need_own_network()
     url = "http://late.example:%d" % free_ports(1)[0]
     files = {"nsswitch.conf": "hosts: dns\n", "resolv.conf": "nameserver 127.0.0.9\noptions timeout:30 attempts:5\n"}
-    node = rig.Node(base, ("m",), arguments=["--listen-client-urls", url, "--advertise-client-urls", url],
+    node = rig.Node(base, ("m",), arguments=rig.client_flags(url),
                     wrap=with_etc(base, files))
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as name_server, contextlib.closing(node):
         name_server.bind(("127.0.0.9", 53))
@@ -170,7 +170,7 @@ def a_silent_name_server_delays_neither_the_start_nor_the_stop(base):
 def a_member_without_mounts_refuses_an_address_that_the_machine_lacks(base):
     need_own_network()
     url = "http://192.0.2.99:2379"
-    done = remote.run("server", "--data-dir", base + "/data", "--listen-client-urls", url, "--advertise-client-urls", url)
+    done = remote.run("server", "--data-dir", base + "/data", *rig.client_flags(url))
     expect_equal(done.returncode, 1, done.stderr)
     expect("cannot listen on 192.0.2.99:2379" in done.stderr, done.stderr)
 

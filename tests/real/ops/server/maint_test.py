@@ -15,7 +15,7 @@ import subprocess
 import threading
 import time
 
-from harness import calls, rig, tap, waits
+from harness import calls, etcdctl, rig, tap, waits
 from harness.ports import free_ports
 from harness.served import Running, ctl, fill, hash_of, keelfs, members_of, status
 from harness.tap import expect, expect_equal, test
@@ -243,10 +243,7 @@ def defragmentation_and_snapshots_let_writes_through(base):
         fill(one, 2000, 5000)
         ctl(one, "del", "k00", "--prefix")
         ctl(one, "compaction", str(status(one)["header"]["revision"]), "--physical")
-        timeout = "--command-timeout=%ds" % (60 * tap.SLOW)
-        at_work = [subprocess.Popen(["etcdctl", "--endpoints", one.url, timeout, *words],
-                                    env=dict(os.environ, ETCDCTL_API="3"), stdout=subprocess.DEVNULL,
-                                    stderr=subprocess.DEVNULL, preexec_fn=rig.die_with_parent)
+        at_work = [etcdctl.start(one.url, *words, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
                    for words in (["defrag"], ["snapshot", "save", os.path.join(base, "s")])]
         longest, count = 0.0, 0
         while any(p.poll() is None for p in at_work) or count < 5:
@@ -332,9 +329,7 @@ def a_member_that_differs_is_found_once_there_is_a_majority_and_stops_serving(ba
     with contextlib.ExitStack() as running:
         good, bad = running.enter_context(Running(three[1:]))
         expect_equal(ctl(bad, "get", "a", "--print-value-only", "--consistency=s"), "2\n", "the wrong value")
-        watch = subprocess.Popen(["etcdctl", "--endpoints", bad.url, "watch", "b"], stdout=subprocess.DEVNULL,
-                                 stderr=subprocess.PIPE, text=True, env=dict(os.environ, ETCDCTL_API="3"),
-                                 preexec_fn=rig.die_with_parent)
+        watch = etcdctl.start(bad.url, "watch", "b", stdout=subprocess.DEVNULL, stderr=subprocess.PIPE)
         waits.for_watcher(bad.url)
         ctl(good, "put", "b", "1")
         running.enter_context(Running(three[:1]))

@@ -5,10 +5,8 @@ how large it is, and a start takes no longer."""
 import contextlib
 import os
 import random
-import urllib.request
 
-from harness import calls, cluster, rig, tap, waits
-from harness.ports import free_ports
+from harness import calls, cluster, metrics, rig, tap, waits
 from harness.tap import expect, test
 
 SEGMENT = 64 << 20
@@ -45,13 +43,6 @@ def write(root, megabytes, prefix="r"):
     return value(max(n for n in range(count) if n % 8 == 3))
 
 
-def measured(url):
-    """Numbers of /metrics that have no labels."""
-    with urllib.request.urlopen(url + "/metrics") as answer:
-        lines = answer.read().decode().splitlines()
-    return {line.split()[0]: float(line.split()[1]) for line in lines if line and line[0] != "#" and "{" not in line}
-
-
 def expect_small(m, words, bound=BOUND):
     says, is_there = log_bytes(m)
     expect(abs(says - is_there) <= SEGMENT, "%s says its log has %d bytes, the disk says %d" % (m.name, says, is_there))
@@ -63,9 +54,7 @@ def expect_small(m, words, bound=BOUND):
 def however_much_is_written_the_log_stays_small_and_a_start_short(base):
     """A log that is only appended to fills the disk in a month; one that is
     replayed from its beginning makes each restart slower than the last."""
-    port = free_ports(1)[0]
-    url = "http://127.0.0.1:%d" % port
-    with cluster.Cluster(base, 1, cluster.patient(), ["--listen-client-urls", url, "--advertise-client-urls", url]) as c:
+    with cluster.Cluster(base, 1, cluster.patient()).serve_clients() as c:
         one = c.members[0]
         sizes, starts, kept = [], [], []
         for megabytes in (150, 450 if tap.SOAK else 300):  # together more than BOUND
@@ -75,9 +64,9 @@ def however_much_is_written_the_log_stays_small_and_a_start_short(base):
             one.kill()
             starts.append(one.start(30))
             expect(calls.read(one.root + "/r3") == last, "what was written")
-        numbers = measured(url)
+        numbers = metrics.samples(one.url)
         expect("etcd_disk_wal_write_bytes_total" in numbers, "etcd's name for what is written to the log")
-        waits.eventually(lambda: expect(measured(url)["keelfs_log_size_in_bytes"] == int(facts(one.root)["log_bytes"]),
+        waits.eventually(lambda: expect(metrics.samples(one.url)["keelfs_log_size_in_bytes"] == int(facts(one.root)["log_bytes"]),
                                         "two words for one number"))
         tap.note("log of %s MiB with %s entries; started again after kill -9 in %s s" % (
             [s >> 20 for s in sizes], kept, ["%.2f" % s for s in starts]))

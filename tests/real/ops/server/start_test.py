@@ -9,7 +9,6 @@ import subprocess
 import time
 
 from harness import calls, rig, tap
-from harness.ports import free_ports
 from harness.tap import expect, expect_equal, test
 
 
@@ -242,8 +241,7 @@ def relative_paths_and_paths_with_spaces_work(base):
 
 @test()
 def a_node_without_a_mount_runs(base):
-    url = "http://127.0.0.1:%d" % free_ports(1)[0]
-    node = rig.Node(base=base, mounts=(), arguments=["--listen-client-urls", url, "--advertise-client-urls", url])
+    node = rig.Node(base=base, mounts=()).serve_clients()
     try:
         node.start()
         expect_equal(node.stop(), 0, "exit status")
