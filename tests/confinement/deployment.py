@@ -23,8 +23,8 @@ class Deployment:
         self.endpoints = ["127.0.0.1:%d" % port for port in ports[size:]]
         self.peer_urls = [b"http://127.0.0.1:%d" % port for port in ports[:size]]
         self.members = [cluster.Member(base, n, ports[:size], mount_options=OPTIONS, arguments=[
-            "--listen-client-urls", "http://" + endpoint, "--advertise-client-urls", "http://" + endpoint,
-            "--bcrypt-cost", "4", "--auth-token-ttl", "36000"]) for n, endpoint in enumerate(self.endpoints, 1)]
+            *rig.client_flags("http://" + endpoint), "--bcrypt-cost", "4", "--auth-token-ttl", "36000"])
+            for n, endpoint in enumerate(self.endpoints, 1)]
         self.remote = remote.Remote(base, self.endpoints[-1], "remote", OPTIONS, ["--user", "root:root"])
         self.processes = [*self.members, self.remote]
         self.mounts = [os.fsencode(process.root) for process in self.processes]

@@ -6,11 +6,10 @@ KEELFS=build/cmd/keelfs tests/etcd/check_test.py"""
 import glob
 import os
 import socket
-import subprocess
 from concurrent import futures
 
 import servers
-from harness import calls, rig, tap
+from harness import calls, etcdctl, rig, tap
 from harness.ports import free_ports
 from harness.tap import expect, expect_equal
 
@@ -25,12 +24,9 @@ def ends(server: servers.Keelfs) -> str:
     return server.output()
 
 
-def etcdctl(server: servers.Keelfs, *words: str) -> str:
+def ctl(server: servers.Keelfs, *words: str) -> str:
     """Uses etcdctl, because a process that has used the grpc module may die when it forks."""
-    done = subprocess.run(["etcdctl", "--endpoints", server.address, *words], capture_output=True, text=True,
-                          env={**os.environ, "ETCDCTL_API": "3"})
-    expect_equal(done.returncode, 0, "exit status of etcdctl (%s)" % done.stderr)
-    return done.stdout
+    return etcdctl.run(server.address, *words)
 
 
 @tap.test(limit=60, needs=["etcdctl"])
@@ -38,7 +34,7 @@ def damage_is_found_before_it_is_served() -> None:
     server = servers.Keelfs([GATE])
     server.start()
     server.wait()
-    etcdctl(server, "put", "a", "precious" * 200)
+    ctl(server, "put", "a", "precious" * 200)
     server.node.stop()
     store = max(glob.glob(server.node.data + "/store/*"), key=os.path.getsize)
     with open(store, "rb") as f:
@@ -83,7 +79,7 @@ def members_compare_themselves_with_the_others() -> None:
         member.start()
     for member in members:
         member.wait()
-    etcdctl(members[0], "put", "a", "b")
+    ctl(members[0], "put", "a", "b")
     members[0].node.stop()
     members[0].start()
     members[0].wait()
@@ -95,7 +91,7 @@ def members_compare_themselves_with_the_others() -> None:
         members[1].start()
         members[1].wait()
         members[0].node.stop()
-        tap.wait_until(lambda: ":%d," % port in etcdctl(members[2], "member", "list"), 20,
+        tap.wait_until(lambda: ":%d," % port in ctl(members[2], "member", "list"), 20,
                        "the others to hear where it is")
         members[0].start()
         if compacted == 0:

@@ -5,11 +5,9 @@ load balancers, browsers and scanners send them.
     KEELFS=build/cmd/keelfs tests/etcd/http_test.py [NAME...]"""
 
 import http.client
-import os
-import subprocess
 
 import servers
-from harness import tap
+from harness import etcdctl, metrics, tap
 from harness.ports import free_ports
 from harness.tap import expect, expect_equal
 
@@ -111,13 +109,10 @@ def extensive_metrics() -> None:
     want = '%s_bucket{grpc_method="Range",grpc_service="etcdserverpb.KV",grpc_type="unary",le="%s"}'
     with Both("--metrics=extensive") as both:
         for server in both.servers:
-            subprocess.run(["etcdctl", "--endpoints", server.address, "get", "a"], check=True,
-                           env=dict(os.environ, ETCDCTL_API="3"))
+            etcdctl.run(server.address, "get", "a")
         kinds = []
         for port in both.ports():
-            connection = http.client.HTTPConnection("127.0.0.1", port)
-            connection.request("GET", "/metrics")
-            lines = connection.getresponse().read().decode().splitlines()
+            lines = metrics.page("127.0.0.1:%d" % port).splitlines()
             bounds = [line.split('le="')[1].split('"')[0] for line in lines
                       if line.startswith(name + '_bucket{grpc_method="Range"')]
             kinds.append((bounds, "# TYPE %s histogram" % name in lines))

@@ -13,7 +13,7 @@ import socket
 import subprocess
 
 import servers
-from harness import h2, tap
+from harness import h2, metrics, tap
 from harness.tap import expect, expect_equal
 
 # Fields that differ between any two servers, or that only etcd 3.6 reports.
@@ -181,11 +181,7 @@ def watches_are_lines_that_come_as_they_happen(theirs: str, ours: str) -> None:
 
 
 def watchers(address: str) -> int:
-    connection = connect(address)
-    connection.request("GET", "/metrics")
-    text = connection.getresponse().read().decode()
-    connection.close()
-    return int(text.split("\netcd_debugging_mvcc_watcher_total ")[1].split()[0])
+    return int(metrics.value(address, "etcd_debugging_mvcc_watcher_total"))
 
 
 @tap.test(limit=60)

@@ -10,11 +10,10 @@ import json
 import os
 import re
 import subprocess
-import urllib.request
 from collections.abc import Callable
 
 import servers
-from harness import rig, tap, waits
+from harness import etcdctl, metrics, rig, tap, waits
 from harness.tap import expect, expect_equal
 
 GAUGE, COUNTER, TIMES = "gauge", "counter", "histogram"
@@ -58,8 +57,7 @@ Change = Callable[[dict[str, str]], dict[str, str]]  # of a series
 
 
 def scrape(address: str) -> tuple[str, Scrape]:
-    with urllib.request.urlopen("http://%s/metrics" % address) as answer:
-        text = answer.read().decode()
+    text = metrics.page(address)
     found = (LINE.match(line) for line in text.splitlines() if line[0] != "#")
     return text, {m[1] + (m[2] or ""): float(m[3]) for m in found if m}
 
@@ -76,8 +74,7 @@ def labels_of(samples: Scrape, name: str) -> list[set[str]]:
 
 def put(address: str, count: int) -> None:
     for i in range(count):
-        subprocess.run(["etcdctl", "--endpoints", address, "put", "k%d" % i, "x" * 1000], check=True,
-                       env=dict(os.environ, ETCDCTL_API="3"), stdout=subprocess.DEVNULL)
+        etcdctl.run(address, "put", "k%d" % i, "x" * 1000)
 
 
 def series(address: str, scrapes: list[Scrape]) -> list[dict[str, str]]:
@@ -112,8 +109,7 @@ def watched(addresses: list[str], count: int = 12) -> list[dict[str, str]]:
     for i in range(count):
         put(addresses[0], 3)
         if i == count // 2:  # the store is committed
-            subprocess.run(["etcdctl", "--endpoints", ",".join(addresses), "defrag"], check=True,
-                           env=dict(os.environ, ETCDCTL_API="3"), stdout=subprocess.DEVNULL)
+            etcdctl.run(",".join(addresses), "defrag")
         for address, done in scrapes.items():
             done.append(scrape(address)[1])
     return [line for address, done in scrapes.items() for line in series(address, done)]

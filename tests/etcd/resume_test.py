@@ -8,13 +8,12 @@ import base64
 import contextlib
 import json
 import os
-import subprocess
 import sys
 import urllib.request
 
 import servers
 from etcdctl_test import Terminal, ctl
-from harness import rig, tap
+from harness import etcdctl, metrics, rig, tap
 from harness.ports import free_ports
 from harness.tap import expect, expect_equal
 
@@ -58,15 +57,10 @@ def put(m, key, value, **more):
     return int(call(m, "kv/put", key=coded(key), value=coded(value), **more)["header"]["revision"])
 
 
-def metric(m, name):
-    with urllib.request.urlopen("http://%s/metrics" % m.address) as answer:
-        return next(float(line.split()[1]) for line in answer.read().decode().splitlines() if line.startswith(name + " "))
-
-
 def churn(m):
     """Writes one and a half times the quota, so that all earlier revisions are compacted."""
     first, *_ = [put(m, "/status", os.urandom(250000)) for _ in range(25)]
-    expect(STOCK or metric(m, "etcd_debugging_mvcc_compact_revision") > first, "the budget has not compacted")
+    expect(STOCK or metrics.value(m.address, "etcd_debugging_mvcc_compact_revision") > first, "the budget has not compacted")
 
 
 def watch(m, key, revision, token=None, **more):
@@ -92,13 +86,13 @@ def etcdctl_watches_locks_and_elections_survive_a_restart():
         held, (led, _) = holder.line(), leader.lines(2)
         waiter = Terminal(at, "lock", "--ttl", "600", "/lock")
         successor = Terminal(at, "elect", "/election", "two")
-        tap.wait_until(lambda: metric(m, "etcd_debugging_mvcc_watcher_total") == 2, 30, "the waiters' watches")
+        tap.wait_until(lambda: metrics.value(m.address, "etcd_debugging_mvcc_watcher_total") == 2, 30, "the waiters' watches")
         start = str(put(m, "/config/a", "first"))
         watchers = [Terminal(at, "watch", "--rev", start, *words) for words in (["/config/a"], ["--prefix", "/config/"])]
         for w in watchers:
             expect_equal(w.lines(3), ["PUT", "/config/a", "first"], "the first event")
         silent = Terminal(at, "watch", "/config/a")  # resumes at the revision of that put
-        tap.wait_until(lambda: metric(m, "etcd_debugging_mvcc_watcher_total") == 5, 30, "the last watch")
+        tap.wait_until(lambda: metrics.value(m.address, "etcd_debugging_mvcc_watcher_total") == 5, 30, "the last watch")
         put(m, "/jobs/1", "")
         call(m, "kv/deleterange", key=coded("/jobs/1"))
         churn(m)
@@ -127,8 +121,7 @@ def idle_watches_resume_on_every_member_and_others_skip_nothing():
         start = [put(m, key, "1") for key in ("/deleted/a", "/busy/a", "/idle/a")][-1] + 1
         ctl([m.address], "endpoint", "health", "--cluster")
         lagging.close()
-        tap.wait_until(lambda: subprocess.run(["etcdctl", "--endpoints", m.address, "get", "none"],
-                                                  capture_output=True).returncode == 0, 60, "a leader")
+        tap.wait_until(lambda: etcdctl.attempt(m.address, "get", "none", seconds=5).returncode == 0, 60, "a leader")
         put(m, "/busy/a", "2")
         call(m, "kv/deleterange", key=coded("/deleted/a"))
         call(m, "lease/revoke", ID=lease)
