@@ -140,6 +140,31 @@ def a_missing_account_gets_its_file_once_it_exists(base):
             expect(shell(964, "cat " + path), "the account cannot read " + path)
 
 
+@test(limit=60)
+def a_mark_applies_to_directories_that_other_machines_hold_open(base):
+    """A share is a bind mount, so no path walk passes the directories above it."""
+    with accounts.two_machines(base) as (one, two):
+        for number, (marker, writer) in enumerate(((one, two), (two, one))):
+            top, uid = "/top%d" % number, writer.etc.ids["svc"]
+            os.makedirs(marker.root + top + "/sub")
+            held = os.open(writer.root + top + "/sub", os.O_PATH)
+            os.setxattr(marker.root + top, MARK, b"names")
+            make("/proc/self/fd/%d/named" % held, uid)
+            os.removexattr(marker.root + top, MARK)
+            make("/proc/self/fd/%d/numeric" % held, uid)
+            os.close(held)
+            expect_equal([stored(marker.root + top + "/sub/" + name) for name in ("named", "numeric")],
+                         [(SVC, SVC), (uid, uid)])
+
+
+@test(limit=60)
+def temporary_files_with_plain_keys_follow_the_name(base):
+    with share(base, ",keys=plain") as (one, two):
+        expect(shell(962, "cd %s; mkdir sub; echo 1 >sub/f.tmp; mv sub/f.tmp sub/f" % two.app), "svc cannot save")
+        expect_equal(owner(two.app + "/sub/f"), (962, 962), "the owner on the writer's machine")
+        expect_equal(stored(one.app + "/sub/f"), (SVC, SVC), "the stored owner")
+
+
 @test(limit=90)
 def a_reload_keeps_the_names(base):
     with share(base) as (one, two):
