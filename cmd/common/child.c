@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <poll.h>
 #include <signal.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -12,6 +13,8 @@
 #include <sys/prctl.h>
 #include <sys/wait.h>
 #include <unistd.h>
+
+#define SILENCE_MS 10000
 
 static sigset_t ignored, blocked;
 
@@ -123,4 +126,27 @@ int child_wait(pid_t pid)
 int child_run(const struct child *c)
 {
     return child_wait(child_start(c));
+}
+
+bool child_capture(const char *const *words, struct buf *to)
+{
+    int ends[2];
+    if (pipe2(ends, O_CLOEXEC) != 0) {
+        return false;
+    }
+    const pid_t pid = child_start(&(struct child){
+        .words = words, .output = ends[1], .error = CHILD_NULL});
+    (void)close(ends[1]);
+    struct pollfd output = {.fd = ends[0], .events = POLLIN};
+    uint8_t part[4096];
+    ssize_t size = -1;
+    while (poll(&output, 1, SILENCE_MS) > 0 &&
+           (size = read(ends[0], part, sizeof part)) > 0) {
+        buf_append(to, (struct bytes){part, (size_t)size});
+    }
+    if (pid > 0 && size != 0) {
+        (void)kill(pid, SIGKILL);
+    }
+    (void)close(ends[0]);
+    return pid > 0 && child_wait(pid) == 0 && size == 0;
 }

@@ -7,6 +7,8 @@
 #include <stdbool.h>
 #include <sys/types.h>
 
+#include "lib/base/buf.h"
+
 #define CHILD_NULL (-1) /* stands for /dev/null */
 
 struct child {
@@ -36,5 +38,8 @@ int child_exit_status(int status);
 /* Waits for a result of child_start(), and returns its exit status. */
 int child_wait(pid_t pid);
 int child_run(const struct child *c);
+/* Runs a program, and appends its output. Returns false if it fails, or is
+ * killed because it has printed nothing for ten seconds. */
+bool child_capture(const char *const *words, struct buf *to);
 
 #endif

@@ -47,8 +47,7 @@ static const struct {
     {"info,health,doctor,ping,ps,cluster-health,cluster status,cluster "
      "health,cluster info,member status,machine status,agent status,agent list",
      "did you mean 'status'?"},
-    {"share", "to share /etc/NAME, run 'systemctl enable --now "
-              "keelfs-share@NAME'"},
+    {"unshare", "did you mean 'share --stop'?"},
     {"web,gui,dashboard", "did you mean 'ui'?"},
     {"login", "use sudo, or give each command --user, or --cert and --key"},
     {"unlock", "a lock is released when the 'keelfs lock' that holds it ends"},

@@ -18,6 +18,7 @@
 #include "cmd/server/options/server_flags.h"
 #include "cmd/server/server.h"
 #include "cmd/server/snapshot.h"
+#include "cmd/share/commands.h"
 #include "cmd/status/status.h"
 
 #define ETCDCTL_FORMATS  (CTL_JSON | CTL_FIELDS | CTL_PROTOBUF | CTL_STRICT)
@@ -69,6 +70,14 @@ static const struct ctl_command everyday[] = {
      .globals = "command-timeout",
      .run = ctl_status,
      .flags = ctl_status_flags,
+     .is_exact = true},
+    {.name = "share",
+     .words = "[NAME]",
+     .help = "Share a service's configuration, or list this machine's shares",
+     .example = "nginx --check 'nginx -t'",
+     .connection = CTL_NO_CLUSTER,
+     .run = ctl_share,
+     .flags = ctl_share_flags,
      .is_exact = true},
     {.name = "mount",
      .words = "ENDPOINTS|BACKUP DIR",
@@ -776,6 +785,13 @@ static const struct ctl_command internal[] = {
      .example = "elect redis-server",
      .connection = CTL_CLIENT,
      .run = ctl_leader,
+     .is_exact = true},
+    {.name = "sharing",
+     .words = "start|stop|reload SERVICE",
+     .help = "Bind and watch a shared directory, for keelfs-share@",
+     .example = "start nginx",
+     .connection = CTL_NO_CLUSTER,
+     .run = ctl_sharing,
      .is_exact = true},
     {.name = "csi",
      .words = "ENDPOINTS",

@@ -6,7 +6,7 @@
 #include "cmd/local/local_machine.h"
 
 /* Returns the directory. It has an empty file for each share that was disabled,
- * with the unit's name. packaging/share deletes that file once the share works
+ * with the unit's name. The share deletes that file once the share works
  * again. */
 const char *departure_dir(const struct machine *m, char ret[PATH_MAX]);
 

@@ -1,9 +1,6 @@
-#include "cmd/status/units.h"
+#include "cmd/local/units.h"
 
 #include <errno.h>
-#include <fcntl.h>
-#include <poll.h>
-#include <signal.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -12,7 +9,6 @@
 #include "lib/base/text.h"
 #include "lib/pki/records.h"
 
-#define SILENCE_MS 10000
 /* After this many automatic restarts, a unit must prove that it stays up. */
 #define RESTARTS_MIN 2
 #define STEADY_US    INT64_C(10000000)
@@ -22,30 +18,6 @@
 /* "Started" and "Stopping" */
 #define MESSAGE_STARTED  "MESSAGE_ID=39f53479d3a045ac8e11786248231fbf"
 #define MESSAGE_STOPPING "MESSAGE_ID=de5b426a63be47a7b6ac3eaac82e2f6f"
-
-/* Appends a program's output. Returns false if it fails or hangs. */
-static bool capture(const char *const *words, struct buf *to)
-{
-    int ends[2];
-    if (pipe2(ends, O_CLOEXEC) != 0) {
-        return false;
-    }
-    const pid_t pid = child_start(&(struct child){
-        .words = words, .output = ends[1], .error = CHILD_NULL});
-    (void)close(ends[1]);
-    struct pollfd output = {.fd = ends[0], .events = POLLIN};
-    uint8_t part[4096];
-    ssize_t size = -1;
-    while (poll(&output, 1, SILENCE_MS) > 0 &&
-           (size = read(ends[0], part, sizeof part)) > 0) {
-        buf_append(to, (struct bytes){part, (size_t)size});
-    }
-    if (pid > 0 && size != 0) {
-        (void)kill(pid, SIGKILL);
-    }
-    (void)close(ends[0]);
-    return pid > 0 && child_wait(pid) == 0 && size == 0;
-}
 
 /* systemctl does not escape the newlines in a command's arguments. */
 static char *take_property(char **rest)
@@ -88,7 +60,8 @@ bool units_read(struct arena *arena, const struct buf *names, struct units *ret)
     static const char properties[] =
         "--property=Id,ActiveState,SubState,Result,ReloadResult,StatusText,"
         "LoadState,NRestarts,Type,RemainAfterExit,TriggeredBy,Environment,"
-        "EnvironmentFiles,ExecStart,ExecMainStatus,"
+        "EnvironmentFiles,ExecStart,ExecMainStatus,ConsistsOf,Job,"
+        "DefaultDependencies,ControlGroup,FragmentPath,SourcePath,"
         "ExecMainExitTimestampMonotonic,"
         "InactiveExitTimestampMonotonic,ActiveEnterTimestampMonotonic,"
         "ActiveExitTimestampMonotonic,StateChangeTimestampMonotonic";
@@ -102,7 +75,7 @@ bool units_read(struct arena *arena, const struct buf *names, struct units *ret)
     registry_each (name, names) {
         words[count++] = name;
     }
-    const bool is_read = capture(words, &output);
+    const bool is_read = child_capture(words, &output);
     *ret = is_read ? split(arena, buf_bytes(&output)) : (struct units){0};
     return is_read;
 }
@@ -116,7 +89,7 @@ static const char *last_message(const struct buf *u, const char *one,
     buf_printf(&unit, "UNIT=%s", fields_get(u, "Id"));
     const char *const words[] = {"journalctl",    "-qn1", "-oexport", "_PID=1",
                                  buf_text(&unit), one,    other,      NULL};
-    if (!capture(words, &found)) {
+    if (!child_capture(words, &found)) {
         return NULL;
     }
     return strstr(buf_text(&found), one) != NULL     ? one
@@ -202,25 +175,55 @@ enum unit_state unit_state_of(const struct buf *unit)
                                                          : UNIT_RUNNING;
 }
 
+bool unit_has_ended_by_itself(const struct buf *unit)
+{
+    const bool had_started =
+        fields_number(unit, "ActiveEnterTimestampMonotonic") >=
+        fields_number(unit, "InactiveExitTimestampMonotonic");
+    return !had_started || !stop_was_requested(unit);
+}
+
+bool unit_is_job(const struct buf *unit)
+{
+    return (fields_has(unit, "Type", "oneshot") &&
+            fields_has(unit, "RemainAfterExit", "no")) ||
+           strstr(fields_get(unit, "TriggeredBy"), ".timer") != NULL;
+}
+
+bool unit_is_group(const struct buf *unit)
+{
+    const char *command = fields_get(unit, "ExecStart");
+    const bool runs_nothing = strstr(command, "/true ; argv") != NULL ||
+                              strstr(command, "path=true ") != NULL;
+    return runs_nothing && !fields_has(unit, "ConsistsOf", "");
+}
+
 /* Each file is a field such as "EnvironmentFiles=/a (ignore_errors=no)". */
-bool unit_has_endpoints(const struct buf *unit)
+bool unit_read_environment_files(const struct buf *unit, struct buf *variables)
 {
     static const char property[] = "EnvironmentFiles=";
-    static const char *const variables[] = {"ETCDCTL_ENDPOINTS",
-                                            "ETCDCTL_DISCOVERY_SRV"};
-    scoped_buf settings = {0};
-    bool is_found =
-        strstr(fields_get(unit, "ExecStart"), " --endpoints") != NULL;
+    bool is_denied = false;
     registry_each (field, unit) {
         const char *end = strrchr(field, ' ');
         if (strncmp(field, property, strlen(property)) == 0 && end != NULL) {
             const char *start = field + strlen(property);
             scoped_buf path = {0};
             buf_printf(&path, "%.*s", (int)(end - start), start);
-            settings_read_file(buf_text(&path), &settings);
-            is_found |= access(buf_text(&path), R_OK) != 0 && errno == EACCES;
+            settings_read_file(buf_text(&path), variables);
+            is_denied |= access(buf_text(&path), R_OK) != 0 && errno == EACCES;
         }
     }
+    return !is_denied;
+}
+
+bool unit_has_endpoints(const struct buf *unit)
+{
+    static const char *const variables[] = {"ETCDCTL_ENDPOINTS",
+                                            "ETCDCTL_DISCOVERY_SRV"};
+    scoped_buf settings = {0};
+    bool is_found =
+        !unit_read_environment_files(unit, &settings) ||
+        strstr(fields_get(unit, "ExecStart"), " --endpoints") != NULL;
     for (size_t i = 0; i < count_of(variables); i++) {
         is_found |=
             !fields_has(&settings, variables[i], "") ||

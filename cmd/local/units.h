@@ -1,6 +1,6 @@
 /* What systemd knows about a unit, as the fields of `systemctl show`. */
-#ifndef CMD_STATUS_UNITS_H
-#define CMD_STATUS_UNITS_H
+#ifndef CMD_LOCAL_UNITS_H
+#define CMD_LOCAL_UNITS_H
 
 #include "lib/base/arena.h"
 #include "lib/base/buf.h"
@@ -23,6 +23,15 @@ enum unit_state {
     UNIT_RESTARTING /* it has just started, after several failures */
 };
 enum unit_state unit_state_of(const struct buf *unit);
+/* Whether an inactive unit has ended although nobody has asked it to stop. */
+bool unit_has_ended_by_itself(const struct buf *unit);
+/* Whether it runs only now and then, so that being stopped is normal. */
+bool unit_is_job(const struct buf *unit);
+/* Whether it only groups other units, as Debian's postgresql.service does. */
+bool unit_is_group(const struct buf *unit);
+/* Adds the variables in its EnvironmentFile= settings as fields. Returns false
+ * if this user may not read one of those files. */
+bool unit_read_environment_files(const struct buf *unit, struct buf *variables);
 /* Whether its settings name a cluster, which need not be this machine's. Those
  * that this user cannot read may do so. */
 bool unit_has_endpoints(const struct buf *unit);

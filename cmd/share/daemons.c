@@ -1,0 +1,208 @@
+#include "cmd/share/daemons.h"
+
+#include <fnmatch.h>
+#include <glob.h>
+#include <libgen.h>
+#include <unistd.h>
+
+#include "cmd/common/child.h"
+#include "cmd/ctl/message.h"
+#include "cmd/share/settings.h"
+#include "lib/base/file.h"
+#include "lib/base/text.h"
+#include "lib/pki/fields.h"
+#include "lib/pki/records.h"
+
+/* `systemctl revert` leaves this directory alone. */
+#define DROP_INS "/etc/systemd/system.attached"
+#define SUFFIX   ".service"
+
+void daemons_add(struct buf *list, const struct buf *unit)
+{
+    buf_puts(list, fields_get(unit, "Id"));
+    buf_append_byte(list, 0);
+}
+
+/* Returns false if the unit has no parts that could be daemons. */
+static bool add_parts(const struct buf *unit, struct buf *to)
+{
+    scoped_buf parts = {0};
+    const size_t size = to->size;
+    share_split(unit_is_group(unit) ? fields_get(unit, "ConsistsOf") : "",
+                &parts);
+    registry_each (part, &parts) {
+        if (fnmatch("!(keelfs-*)" SUFFIX, part, FNM_EXTMATCH) == 0) {
+            buf_append(to,
+                       (struct bytes){(const uint8_t *)part, strlen(part) + 1});
+        }
+    }
+    return to->size > size;
+}
+
+bool daemons_read(struct arena *arena, const char *names, struct units *ret)
+{
+    scoped_buf given = {0}, real = {0};
+    bool has_group = false;
+    share_split(names, &given);
+    if (!units_read(arena, &given, ret)) {
+        return false;
+    }
+    for (size_t i = 0; i < ret->count; i++) {
+        if (add_parts(&ret->all[i], &real)) {
+            has_group = true;
+        } else {
+            daemons_add(&real, &ret->all[i]);
+        }
+    }
+    return !has_group || units_read(arena, &real, ret);
+}
+
+/* --- their state --- */
+
+/* The unit of an init script stays active when its last process has ended. */
+static bool has_no_process(const struct buf *unit)
+{
+    return fields_has(unit, "ActiveState", "inactive") ||
+           fields_has(unit, "SubState", "exited");
+}
+
+static const char *run_of(const struct buf *unit)
+{
+    return fields_get(unit, "InactiveExitTimestampMonotonic");
+}
+
+enum daemon_state daemon_state_of(const struct buf *unit,
+                                  const struct buf *state)
+{
+    const enum unit_state own = unit_state_of(unit);
+    const bool is_recorded =
+        fields_has(state, fields_get(unit, "Id"), run_of(unit)) &&
+        run_of(unit)[0] != '\0';
+    if (own == UNIT_FAILED || own == UNIT_RESTARTING) {
+        return is_recorded || !unit_is_job(unit) ? DAEMON_DOWN : DAEMON_OFF;
+    }
+    if (!fields_has(unit, "Job", "") || own == UNIT_STARTING ||
+        fields_has(unit, "ActiveState", "reloading") ||
+        fields_has(unit, "ActiveState", "deactivating")) {
+        return DAEMON_CHANGING;
+    }
+    if (is_recorded && has_no_process(unit)) {
+        return DAEMON_DOWN;
+    }
+    return own == UNIT_RUNNING ? DAEMON_RUNNING : DAEMON_OFF;
+}
+
+void daemon_record_end(const struct buf *before, const struct buf *unit,
+                       struct buf *state)
+{
+    if (fields_has(unit, "Type", "oneshot") || !fields_has(unit, "Job", "")) {
+        return;
+    }
+    const bool has_lost_its_processes =
+        fields_has(unit, "SubState", "exited") &&
+        (!fields_has(before, "SubState", "exited") ||
+         fields_has(state, fields_get(unit, "Id"), run_of(before)));
+    /* A daemon that a timer starts would otherwise pass for a job. */
+    const bool has_ended = unit_is_job(unit)
+                               ? unit_state_of(unit) == UNIT_FAILED
+                               : fields_has(unit, "ActiveState", "inactive") &&
+                                     unit_has_ended_by_itself(unit);
+    if (has_lost_its_processes || has_ended) {
+        fields_set(state, fields_get(unit, "Id"), run_of(unit));
+    }
+}
+
+static bool election_has(const char *root, const struct buf *unit,
+                         const char *folder, const char *file)
+{
+    const char *id = fields_get(unit, "Id");
+    const char *suffix = strrchr(id, '.');
+    scoped_buf path = {0};
+    buf_printf(&path, "run/%s/%.*s%s", folder,
+               suffix != NULL ? (int)(suffix - id) : 0, id, file);
+    return suffix != NULL && file_exists(root, buf_text(&path));
+}
+
+/* These two files keep an elected service from starting. */
+bool daemon_stands_by(const char *root, const struct buf *unit)
+{
+    return election_has(root, unit, "keelfs-leader", "/standby") ||
+           election_has(root, unit, "keelfs-standby", "");
+}
+
+bool daemon_is_elected(const char *root, const struct buf *unit)
+{
+    return daemon_stands_by(root, unit) ||
+           election_has(root, unit, "keelfs-leader", "/held");
+}
+
+/* --- their order at a boot --- */
+
+/* An instance's template gets the drop-in, so that later instances have it. */
+static const char *drop_in_dir(const char *id, struct buf *ret)
+{
+    const char *at = strchr(id, '@');
+    buf_printf(ret, DROP_INS "/%.*s%s.d",
+               at != NULL ? (int)(at + 1 - id) : (int)strlen(id), id,
+               at != NULL ? SUFFIX : "");
+    return buf_text(ret);
+}
+
+bool daemons_order(const char *name, const struct units *daemons)
+{
+    scoped_buf own = {0}, file = {0}, text = {0};
+    bool has_changed = false;
+    buf_printf(&own, "%s" SUFFIX, name);
+    buf_printf(&file, "keelfs-share@%s.conf", name);
+    buf_printf(&text, "[Unit]\nAfter=keelfs-share@%s" SUFFIX "\n", name);
+    for (size_t i = 0; i < daemons->count; i++) {
+        const char *id = fields_get(&daemons->all[i], "Id");
+        char path[PATH_MAX];
+        scoped_buf dir = {0};
+        struct fault why;
+        if (strcmp(id, buf_text(&own)) == 0 ||
+            file_exists(drop_in_dir(id, &dir), buf_text(&file))) {
+            continue;
+        }
+        (void)path_join(buf_text(&dir), buf_text(&file), path);
+        if (file_make_parents(path, 0755, &why) != ST_OK ||
+            file_replace(path, buf_bytes(&text), 0644, FILE_SHARED, &why) !=
+                ST_OK) {
+            ctl_warn("%s, so %s may start on its local files at a boot",
+                     why.text, id);
+        } else {
+            has_changed = true;
+        }
+    }
+    return has_changed;
+}
+
+void daemons_unorder(const char *name)
+{
+    scoped_buf pattern = {0};
+    glob_t found = {0};
+    buf_printf(&pattern, DROP_INS "/*.d/keelfs-share@%s.conf", name);
+    (void)glob(buf_text(&pattern), GLOB_NOESCAPE, NULL, &found);
+    for (size_t i = 0; i < found.gl_pathc; i++) {
+        (void)unlink(found.gl_pathv[i]);
+        (void)rmdir(dirname(found.gl_pathv[i])); /* unless it has others */
+    }
+    globfree(&found);
+}
+
+pid_t daemons_spawn_systemctl(const char *verb, const struct buf *units)
+{
+    scoped_arena arena = {0};
+    size_t count = 0;
+    const char **words =
+        (const char **)arena_new(&arena, units->size + 4, sizeof *words);
+    words[count++] = "systemctl";
+    words[count++] = verb;
+    words[count++] = "--";
+    registry_each (unit, units) {
+        words[count++] = unit;
+    }
+    /* Without a unit, reset-failed would act on all. */
+    must(count > 3);
+    return child_start(&(struct child){.words = words, .input = CHILD_NULL});
+}

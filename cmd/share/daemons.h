@@ -1,0 +1,44 @@
+/* The units that run a share's daemons. */
+#ifndef CMD_SHARE_DAEMONS_H
+#define CMD_SHARE_DAEMONS_H
+
+#include <sys/types.h>
+
+#include "cmd/local/units.h"
+
+/* Reads the units with these names, which are separated by spaces. A unit that
+ * only groups others is replaced by those. Returns false if systemd does not
+ * respond. */
+bool daemons_read(struct arena *arena, const char *names, struct units *ret);
+
+enum daemon_state {
+    DAEMON_RUNNING,
+    DAEMON_CHANGING, /* it is starting, reloading or stopping */
+    DAEMON_DOWN,     /* it has failed, or a change has ended it */
+    DAEMON_OFF       /* it was stopped on purpose, or waits for its timer */
+};
+/* `state` has the share's fields (state.h). */
+enum daemon_state daemon_state_of(const struct buf *unit,
+                                  const struct buf *state);
+/* Some daemons end without an error if they cannot use their files. Given the
+ * unit as it was before a change and as it is now, this records such an end in
+ * `state`. The unit then counts as down until it is started again. */
+void daemon_record_end(const struct buf *before, const struct buf *unit,
+                       struct buf *state);
+
+/* Whether keelfs-leader@ decides where this unit runs. `root` is usually "". */
+bool daemon_is_elected(const char *root, const struct buf *unit);
+bool daemon_stands_by(const char *root, const struct buf *unit);
+
+/* Gives each daemon a drop-in that orders it after the share, unless the
+ * share's unit does that itself. Returns true if a file has changed. */
+bool daemons_order(const char *name, const struct units *daemons);
+/* Removes those drop-ins. */
+void daemons_unorder(const char *name);
+
+/* Starts `systemctl VERB` for the units, each of which ends with a NUL. */
+pid_t daemons_spawn_systemctl(const char *verb, const struct buf *units);
+/* Appends the unit's name and a NUL. */
+void daemons_add(struct buf *list, const struct buf *unit);
+
+#endif

@@ -1,0 +1,178 @@
+#include "cmd/share/existing.h"
+
+#include <glob.h>
+#include <stdio.h>
+
+#include "cmd/common/child.h"
+#include "cmd/common/listing.h"
+#include "cmd/ctl/message.h"
+#include "cmd/share/daemons.h"
+#include "lib/base/path.h"
+#include "lib/base/quote.h"
+#include "lib/base/safe_path.h"
+#include "lib/base/text.h"
+#include "lib/pki/records.h"
+
+#define PREFIX "keelfs-share@"
+#define SUFFIX ".service"
+
+struct shares {
+    struct share_settings *all;
+    size_t count, capacity;
+};
+
+static void add(struct arena *arena, const char *unit, struct shares *to)
+{
+    scoped_buf name = {0}, variables = {0};
+    for (size_t i = 0; i < to->count; i++) {
+        if (strcmp(to->all[i].share, unit) == 0) {
+            return;
+        }
+    }
+    buf_puts(&name, unit + strlen(PREFIX));
+    name.size -= strlen(SUFFIX);
+    if (share_settings_load(buf_text(&name), &variables)) {
+        to->all = arena_grow(arena, to->all, to->count, &to->capacity,
+                             sizeof *to->all);
+        to->all[to->count++] =
+            share_settings_of(arena, buf_text(&name), &variables);
+    }
+}
+
+static struct shares find_all(struct arena *arena)
+{
+    struct shares found = {0};
+    scoped_buf pattern = {0};
+    struct units loaded;
+    glob_t links = {0};
+    (void)glob("/{etc,run}/systemd/system/*.{wants,requires}/" PREFIX
+               "?*" SUFFIX,
+               GLOB_BRACE, NULL, &links);
+    for (size_t i = 0; i < links.gl_pathc; i++) {
+        add(arena, safe_path_last(links.gl_pathv[i]), &found);
+    }
+    globfree(&links);
+    share_split(PREFIX "*" SUFFIX, &pattern);
+    if (!units_read(arena, &pattern, &loaded)) {
+        ctl_fail(CTL_ERROR, "cannot ask systemd about this machine's shares");
+    }
+    for (size_t i = 0; i < loaded.count; i++) {
+        const char *id = fields_get(&loaded.all[i], "Id");
+        if (unit_state_of(&loaded.all[i]) != UNIT_STOPPED &&
+            strncmp(id, PREFIX, strlen(PREFIX)) == 0) {
+            add(arena, id, &found);
+        }
+    }
+    return found;
+}
+
+static bool has_daemon_of(struct arena *arena, const struct share_settings *s,
+                          const struct units *units)
+{
+    struct units own;
+    scoped_buf names = {0};
+    bool has = false;
+    share_split(s->units, &names);
+    (void)units_read(arena, &names, &own);
+    for (size_t i = 0; i < own.count; i++) {
+        for (size_t k = 0; k < units->count; k++) {
+            has |=
+                fields_has(&own.all[i], "Id", fields_get(&units->all[k], "Id"));
+        }
+    }
+    return has;
+}
+
+const char *existing_find(struct arena *arena, const char *name,
+                          const struct units *units)
+{
+    const struct shares shares = find_all(arena);
+    const char *found = NULL;
+    for (size_t i = 0; i < shares.count; i++) {
+        const struct share_settings *s = &shares.all[i];
+        if (strcmp(s->name, name) == 0) {
+            return s->name;
+        }
+        found = has_daemon_of(arena, s, units) ? s->name : found;
+    }
+    return found;
+}
+
+const char *existing_overlap(struct arena *arena,
+                             const struct share_settings *s)
+{
+    const struct shares shares = find_all(arena);
+    for (size_t i = 0; i < shares.count; i++) {
+        const struct share_settings *other = &shares.all[i];
+        if (strcmp(other->name, s->name) != 0 && other->directory[0] != '\0' &&
+            (path_is_within(s->directory, other->directory) ||
+             path_is_within(other->directory, s->directory))) {
+            return other->name;
+        }
+    }
+    return NULL;
+}
+
+static void put_flags(const struct share_settings *s, struct buf *to)
+{
+    scoped_buf patterns = {0};
+    buf_puts(to, s->restarts ? " --restart" : "");
+    buf_puts(to, s->has_trial ? "" : " --no-trial");
+    if (s->check[0] != '\0') {
+        buf_puts(to, " --check ");
+        quote_shell_word(to, s->check);
+    }
+    share_split(s->ignore, &patterns);
+    registry_each (pattern, &patterns) {
+        buf_puts(to, " --ignore ");
+        quote_shell_word(to, pattern);
+    }
+    buf_puts(to, strcmp(s->owners, "numbers") == 0 ? " --owners numbers" : "");
+}
+
+void existing_list(void)
+{
+    scoped_arena arena = {0};
+    const struct shares shares = find_all(&arena);
+    struct listing list = {
+        .headings = {"NAME", "DIRECTORY", "SOURCE", "UNITS", "FLAGS"}};
+    if (shares.count == 0) {
+        ctl_note("This machine shares nothing. To share a service's "
+                 "configuration, run 'keelfs share NAME'.");
+        return;
+    }
+    for (size_t i = 0; i < shares.count; i++) {
+        const struct share_settings *s = &shares.all[i];
+        scoped_buf flags = {0};
+        put_flags(s, &flags);
+        listing_add(&list, "%s", s->name);
+        listing_add(&list, "%s", s->directory);
+        listing_add(&list, "%s", s->source);
+        listing_add(&list, "%s", s->units);
+        listing_add(&list, "%s", buf_text(&flags) + (flags.size > 0));
+    }
+    listing_print(&list);
+}
+
+static bool systemctl(const char *verb, const char *unit, int error)
+{
+    return child_run(&(struct child){
+               .words = (const char *[]){"systemctl", "-q", verb, unit, NULL},
+               .error = error}) == 0;
+}
+
+/* The stop comes first, because it needs the settings. */
+bool existing_remove(const char *name)
+{
+    scoped_buf share = {0}, reload = {0};
+    buf_printf(&share, PREFIX "%s" SUFFIX, name);
+    buf_printf(&reload, "keelfs-reload@%s" SUFFIX, name);
+    if (!systemctl("stop", buf_text(&share), 0)) {
+        return false;
+    }
+    (void)systemctl("reset-failed", buf_text(&share), CHILD_NULL);
+    (void)systemctl("reset-failed", buf_text(&reload), CHILD_NULL);
+    share_drop_in_write(name, BYTES_NONE);
+    daemons_unorder(name);
+    return systemctl("disable", buf_text(&share), 0); /* it reloads systemd */
+}

@@ -1,0 +1,19 @@
+/* This machine's shares: finding, listing and stopping them. */
+#ifndef CMD_SHARE_EXISTING_H
+#define CMD_SHARE_EXISTING_H
+
+#include "cmd/local/units.h"
+#include "cmd/share/settings.h"
+
+/* Returns the name of the enabled or running share that is called `name` or has
+ * one of these units, or NULL. */
+const char *existing_find(struct arena *arena, const char *name,
+                          const struct units *units);
+/* Returns another share whose directory has this one or lies in it, or NULL. */
+const char *existing_overlap(struct arena *arena,
+                             const struct share_settings *s);
+void existing_list(void);
+/* Stops and disables the share, and removes what `keelfs share` has written. */
+bool existing_remove(const char *name);
+
+#endif

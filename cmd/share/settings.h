@@ -1,0 +1,41 @@
+/* The settings of a share, which are the variables of keelfs-share@NAME. */
+#ifndef CMD_SHARE_SETTINGS_H
+#define CMD_SHARE_SETTINGS_H
+
+#include "lib/base/arena.h"
+#include "lib/base/buf.h"
+
+#define SHARE_UNITS_DIR "/etc/systemd/system"
+
+/* All texts belong to the arena. */
+struct share_settings {
+    const char *name;  /* such as "nginx" */
+    const char *share; /* such as "keelfs-share@nginx.service" */
+    const char *mount; /* the mount point */
+    const char *directory, *source;
+    const char *units;  /* separated by spaces; some may only group others */
+    const char *check;  /* a shell command, or "" */
+    const char *ignore; /* patterns, separated by spaces */
+    const char *owners; /* "names", "numbers", or "" if nobody has chosen */
+    bool restarts;      /* a change restarts the service instead of a reload */
+    bool has_trial;     /* one machine tries a change first */
+};
+
+/* `variables` are fields (lib/pki/fields.h). */
+struct share_settings share_settings_of(struct arena *arena, const char *name,
+                                        const struct buf *variables);
+/* Asks systemd for the variables that the share would start with. Returns false
+ * if it does not respond, or lacks the unit. */
+bool share_settings_load(const char *name, struct buf *ret_variables);
+
+/* `keelfs share` keeps its settings in a drop-in of the unit. The text is empty
+ * if there is none, and writing an empty text removes it. */
+void share_drop_in_read(const char *name, struct buf *ret);
+void share_drop_in_write(const char *name, struct bytes text);
+/* Sets these variables in the text of a drop-in, and keeps its other lines. */
+void share_drop_in_change(struct buf *text, const struct buf *variables);
+
+/* Splits a text at spaces, and appends each word with a NUL. */
+void share_split(const char *text, struct buf *to);
+
+#endif

@@ -1,0 +1,424 @@
+/* `keelfs sharing`, which the units keelfs-share@ and keelfs-reload@ run. */
+
+#include <errno.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "cmd/common/child.h"
+#include "cmd/common/job.h"
+#include "cmd/ctl/message.h"
+#include "cmd/local/local_machine.h"
+#include "cmd/share/binding.h"
+#include "cmd/share/commands.h"
+#include "cmd/share/state.h"
+#include "cmd/share/trial.h"
+#include "lib/base/text.h"
+#include "lib/pki/records.h"
+
+#define BOUND_NS          (2 * SECOND_NS) /* between looks at the binding */
+#define RETRY_MS_AWAITED  5000
+#define OWNERS_SOON_NS    (3 * SECOND_NS)
+#define OWNERS_REPEAT_NS  (10 * SECOND_NS) /* while there are findings */
+#define OWNERS_ROUTINE_NS (600 * SECOND_NS)
+
+struct sharing {
+    struct arena arena;
+    struct runner runner;
+    struct trial trial;
+    const char *given_directory;
+    /* keelfs may be waiting for such a service. So it starts with its local
+     * files, and is reloaded later. */
+    bool is_early;
+    bool has_started;
+    bool has_warned; /* that the binding cannot be recorded */
+
+    struct buf local_owners;
+    enum share_owners owners; /* as last known */
+    int64_t owners_ns;        /* when they were last checked */
+    uint64_t owners_events;   /* the scans and events up to then */
+};
+
+static struct share_settings read_settings(struct arena *arena,
+                                           const char *name)
+{
+    scoped_buf variables = {0};
+    for (char **v = environ; *v != NULL; v++) {
+        buf_append(&variables,
+                   (struct bytes){(const uint8_t *)*v, strlen(*v) + 1});
+    }
+    return share_settings_of(arena, name, &variables);
+}
+
+/* --- the daemons --- */
+
+static bool any_daemon(const struct share_settings *s, const char *property,
+                       const char *value)
+{
+    scoped_arena arena = {0};
+    struct units daemons;
+    bool has = false;
+    (void)daemons_read(&arena, s->units, &daemons);
+    for (size_t i = 0; i < daemons.count; i++) {
+        const struct buf *unit = &daemons.all[i];
+        has |= value != NULL ? fields_has(unit, property, value)
+                             : !fields_has(unit, property, "");
+    }
+    return has;
+}
+
+static bool order_start(const struct share_settings *s)
+{
+    scoped_arena arena = {0};
+    struct units daemons;
+    return daemons_read(&arena, s->units, &daemons) &&
+           daemons_order(s->name, &daemons);
+}
+
+/* Makes keelfs stop only after the daemons, which may read their files while
+ * they stop. The unit file cannot say so, because that would be a cycle for an
+ * early service. The transient unit ends with this one. */
+static void order_stop(const struct share_settings *s)
+{
+    scoped_arena arena = {0};
+    scoped_buf unit = {0}, about = {0}, binds = {0}, before = {0};
+    struct units daemons;
+    (void)daemons_read(&arena, s->units, &daemons);
+    buf_printf(&unit, "--unit=keelfs-order@%s.service", s->name);
+    buf_printf(&about,
+               "--description=keelfs, the order of %s.service at a shutdown",
+               s->name);
+    buf_printf(&binds, "-pBindsTo=%s", s->share);
+    buf_printf(&before, "-pBefore=%s.service", s->name);
+    for (size_t i = 0; i < daemons.count; i++) {
+        buf_printf(&before, " %s", fields_get(&daemons.all[i], "Id"));
+    }
+    const char *const words[] = {"systemd-run",
+                                 "-q",
+                                 "--no-block",
+                                 "--collect",
+                                 "--remain-after-exit",
+                                 buf_text(&unit),
+                                 buf_text(&about),
+                                 buf_text(&binds),
+                                 buf_text(&before),
+                                 "-pAfter=keelfs.service keelfs-mount.service",
+                                 "true",
+                                 NULL};
+    (void)child_run(&(struct child){.words = words});
+}
+
+/* --- binding --- */
+
+static enum status seed(const struct share_settings *s, struct fault *reterr)
+{
+    enum status st = binding_unbind(s->directory, reterr);
+    if (st == ST_OK) {
+        st = binding_seed(s, OWNERS_NUMBERS, reterr);
+    }
+    if (st == ST_OK) {
+        ctl_note("copied %s to %s", s->directory, s->source);
+    }
+    return st == ST_EXISTS ? ST_OK : st;
+}
+
+static enum status await_source(struct sharing *g, struct fault *reterr)
+{
+    const struct share_settings *s = &g->runner.settings;
+    for (bool has_explained = g->has_started;; machine_sleep_ms(1000)) {
+        enum source_state source;
+        enum status st = binding_find_source(s, &source, reterr);
+        if (st == ST_OK && source == SOURCE_MISSING && !g->has_started &&
+            !binding_is_recorded(s) && (st = seed(s, reterr)) == ST_OK) {
+            st = binding_find_source(s, &source, reterr);
+        }
+        /* What has replaced the source of a running share may go again. */
+        if (st == ST_OK ? source == SOURCE_PRESENT
+                        : !g->has_started || st == ST_DENIED) {
+            return st;
+        }
+        if (source == SOURCE_MISSING && !has_explained) {
+            has_explained = true;
+            ctl_warn("%s is missing: bring it back with 'keelfs undo %s', or "
+                     "copy this machine's old local files there with "
+                     "'systemctl reenable %s && systemctl restart %s'",
+                     s->source, s->source, s->share, s->share);
+        }
+        runner_notify(g->is_early, SHARE_WAITING "%s", s->source);
+    }
+}
+
+/* The local files show which accounts the service needs. */
+static void record_local_owners(struct sharing *g)
+{
+    buf_clear(&g->local_owners);
+    owners_record_local(g->runner.settings.directory, &g->local_owners);
+    (void)!file_write(g->runner.run_dir, SHARE_LOCAL_OWNERS, 0600,
+                      buf_bytes(&g->local_owners), NULL);
+}
+
+static enum status bind_anew(struct sharing *g, struct fault *reterr)
+{
+    const struct share_settings *s = &g->runner.settings;
+    enum status st = binding_unbind(s->directory, reterr);
+    if (st == ST_OK && !g->has_started) {
+        record_local_owners(g);
+    }
+    return st == ST_OK ? binding_bind(s, reterr) : st;
+}
+
+static enum status open_watcher(struct runner *s, struct fault *reterr)
+{
+    const int error =
+        watcher_open(&s->watcher, &s->files, s->settings.directory);
+    return error == 0 ? ST_OK
+                      : fault_sys(reterr, error,
+                                  "cannot watch %s (see "
+                                  "fs.inotify.max_user_instances)",
+                                  s->settings.directory);
+}
+
+/* A daemon may have files of the earlier mount open, so it is reloaded. */
+static enum status bind_again(struct sharing *g, struct fault *reterr)
+{
+    struct runner *s = &g->runner;
+    enum status st = await_source(g, reterr);
+    if (st == ST_OK && !binding_is_bound(&s->settings)) {
+        st = bind_anew(g, reterr);
+        st = st == ST_OK ? open_watcher(s, reterr) : st;
+        inventory_distrust(&s->files);
+        s->forced = s->forced > FILE_TOUCHED ? s->forced : FILE_TOUCHED;
+    }
+    if (st == ST_OK) {
+        (void)runner_scan(s, SCAN_CONTENTS);
+        runner_announce(s);
+    }
+    return st;
+}
+
+/* A running share can be enabled, or enabled again. */
+static void record_binding(struct sharing *g)
+{
+    const struct share_settings *s = &g->runner.settings;
+    struct fault why;
+    if (!g->has_warned && !binding_is_recorded(s) &&
+        binding_record(s, &why) != ST_OK) {
+        g->has_warned = true;
+        ctl_warn("%s, so a later start copies the local files if %s is missing",
+                 why.text, s->source);
+    }
+}
+
+/* --- owners --- */
+
+static void log_findings(const struct buf *findings)
+{
+    scoped_arena arena = {0};
+    char *rest = arena_text(&arena, buf_bytes(findings));
+    while (rest != NULL && strsep(&rest, "\t") != NULL && rest != NULL) {
+        const char *problem = strsep(&rest, "\t");
+        const char *remedy = strsep(&rest, "\n");
+        ctl_warn("%s: %s", problem, remedy != NULL ? remedy : "");
+    }
+}
+
+static void check_owners(struct sharing *g)
+{
+    struct runner *s = &g->runner;
+    scoped_buf findings = {0};
+    const uint64_t events = s->files.scans + s->watcher.top_events;
+    const int64_t period_ns = events != g->owners_events ? OWNERS_SOON_NS
+                              : fields_has(&s->details, "findings", "")
+                                  ? OWNERS_ROUTINE_NS
+                                  : OWNERS_REPEAT_NS;
+    if (g->owners_ns != 0 && job_now_ns() - g->owners_ns < period_ns) {
+        return;
+    }
+    if (s->settings.owners[0] == '\0' &&
+        owners_of(s->settings.source) == OWNERS_NAMES) {
+        g->owners = OWNERS_NAMES;
+    }
+    const bool is_whole =
+        owners_check(s->settings.name, s->settings.source,
+                     buf_bytes(&g->local_owners), g->owners, &findings);
+    g->owners_ns = job_now_ns();
+    if (!is_whole) {
+        return;
+    }
+    g->owners_events = events;
+    if (!fields_has(&s->details, "findings", buf_text(&findings))) {
+        log_findings(&findings);
+        fields_set(&s->details, "findings", buf_text(&findings));
+    }
+}
+
+/* --- the unit's start --- */
+
+/* The service need not wait until the files have been read. */
+static enum status start(struct sharing *g, struct fault *reterr)
+{
+    struct runner *s = &g->runner;
+    char directory[PATH_MAX];
+    enum status st = binding_resolve(g->given_directory, directory, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
+    s->settings.directory = arena_text(&g->arena, bytes_of(directory));
+    if (path_is_within(s->settings.mount, directory) &&
+        s->settings.mount[0] != '\0') {
+        return fault_set(reterr, ST_INVALID,
+                         "%s has the mount point: correct DIRECTORY",
+                         directory);
+    }
+    st = await_source(g, reterr);
+    st = st == ST_OK ? bind_anew(g, reterr) : st;
+    st = st == ST_OK ? open_watcher(s, reterr) : st;
+    if (st != ST_OK) {
+        return st;
+    }
+    record_binding(g);
+    while (!runner_scan(s, SCAN_NAMES)) {
+        machine_sleep_ms(1000);
+        if (!binding_is_bound(&s->settings)) {
+            return fault_set(reterr, ST_IO, "%s is no longer bound", directory);
+        }
+    }
+    return ST_OK;
+}
+
+/* systemd would let a service that waits for this unit start on its local files
+ * if the unit failed. Requires= is no remedy, because the service would then
+ * stop whenever this unit does. */
+static void start_or_exit(struct sharing *g)
+{
+    const struct share_settings *s = &g->runner.settings;
+    struct fault why;
+    while (start(g, &why) != ST_OK) {
+        ctl_error("%s", why.text);
+        if (g->is_early || !any_daemon(s, "Job", NULL)) {
+            runner_notify(false, "%s", why.text);
+            exit(CTL_ERROR);
+        }
+        ctl_error("%s.service waits until %s is shared; to start it on its "
+                  "local files, stop %s",
+                  s->name, g->given_directory, s->share);
+        runner_notify(false, "%s.service waits: %s", s->name, why.text);
+        machine_sleep_ms(RETRY_MS_AWAITED);
+    }
+    g->has_started = true;
+}
+
+/* Changes were not watched until now, so a running service is reloaded. So is
+ * one whose failure other machines are waiting on. */
+static bool needs_reload(const struct runner *s)
+{
+    scoped_arena arena = {0};
+    char path[PATH_MAX], own[VERDICT_NAME_SIZE];
+    struct verdict last;
+    if (unlink(path_join(s->run_dir, SHARE_IS_LOADED, path)) == 0) {
+        return false;
+    }
+    verdict_name(machine_own_name(&arena), own);
+    return any_daemon(&s->settings, "ActiveState", "active") ||
+           (s->settings.has_trial &&
+            verdict_read(s->settings.directory, &last) == 0 &&
+            outcome_is_bad(last.outcome) && strcmp(last.machine, own) == 0);
+}
+
+static void open_runner(struct sharing *g, const char *name)
+{
+    struct runner *s = &g->runner;
+    scoped_buf dir = {0};
+    const char *given = getenv("RUNTIME_DIRECTORY");
+    buf_printf(&dir, SHARE_RUN_DIR "/%s", name);
+    s->run_dir = given != NULL ? given : arena_text(&g->arena, buf_bytes(&dir));
+    s->settings = read_settings(&g->arena, name);
+    share_split(s->settings.ignore, &s->files.ignore);
+    /* A restart of the unit keeps the record of the daemons that have ended. */
+    share_state_read("", name, SHARE_STATE, &s->state);
+    fields_set(&s->state, "units", s->settings.units);
+    fields_set(&s->state, "restart", s->settings.restarts ? "yes" : "");
+    fields_set(&s->state, "owners", s->settings.owners);
+    fields_set(&s->state, "change", "");
+    fields_set(&s->details, "ignore", s->settings.ignore);
+    g->trial.runner = s;
+    g->given_directory = s->settings.directory;
+    g->is_early = any_daemon(&s->settings, "DefaultDependencies", "no");
+    g->owners = strcmp(s->settings.owners, "names") == 0 ? OWNERS_NAMES
+                                                         : OWNERS_NUMBERS;
+}
+
+static _Noreturn void run(const char *name)
+{
+    static struct sharing sharing;
+    struct sharing *g = &sharing;
+    struct runner *s = &g->runner;
+    struct fault why;
+    open_runner(g, name);
+    start_or_exit(g);
+    inventory_accept(&s->files);
+    s->forced = needs_reload(s) ? FILE_CHANGED : FILE_UNCHANGED;
+    fields_set(&s->state, "directory", s->settings.directory);
+    if (!g->is_early) {
+        order_stop(&s->settings);
+    }
+    if (order_start(&s->settings)) {
+        (void)machine_systemctl("daemon-reload", NULL, NULL);
+    }
+    runner_publish(s);
+    runner_announce(s);
+    (void)runner_scan(s, SCAN_CONTENTS);
+    g->trial.loaded_digest =
+        s->forced == FILE_UNCHANGED ? s->summary.digest : 0;
+    for (int64_t look_ns = 0;;) {
+        if (job_now_ns() >= look_ns) {
+            if (!binding_is_bound(&s->settings)) {
+                ctl_check(bind_again(g, &why), &why);
+            }
+            record_binding(g);
+            look_ns = job_now_ns() + BOUND_NS;
+        }
+        const int64_t until_ns = trial_step(&g->trial);
+        check_owners(g);
+        runner_publish(s);
+        runner_wait(s, until_ns < look_ns ? until_ns : look_ns);
+    }
+}
+
+/* The script of 0.10.0 may have run until now, and has ordered no daemon. */
+static int stop(const char *name)
+{
+    scoped_arena arena = {0};
+    scoped_buf state = {0};
+    char directory[PATH_MAX];
+    struct fault why;
+    const struct share_settings s = read_settings(&arena, name);
+    share_state_read("", name, SHARE_STATE, &state);
+    const char *bound = fields_get(&state, "directory");
+    if (bound[0] == '\0') {
+        ctl_check(binding_resolve(s.directory, directory, &why), &why);
+        bound = directory;
+    }
+    ctl_check(binding_unbind(bound, &why), &why);
+    if (name[0] != '\0' && !binding_is_enabled(&s)) {
+        daemons_unorder(name);
+    } else if (name[0] != '\0') {
+        (void)order_start(&s);
+    }
+    return 0;
+}
+
+int ctl_sharing(const struct args *a)
+{
+    const char *verb = a->words_count == 2 ? a->words[0] : "";
+    if (strcmp(verb, "start") == 0) {
+        run(a->words[1]);
+    }
+    if (strcmp(verb, "stop") == 0) {
+        return stop(a->words[1]);
+    }
+    if (strcmp(verb, "reload") != 0) {
+        ctl_fail(CTL_BAD_ARGS, "only keelfs's units run 'keelfs sharing': did "
+                               "you mean 'keelfs share'?");
+    }
+    return reload_daemons(a->words[1]);
+}
