@@ -160,7 +160,14 @@ static const struct entry *record_find(const struct record *r, const char *type,
 
 /* --- the check --- */
 
-enum finding_kind { DIFFERS, MISSING, MARK_LOST, NUMBER, FINDING_KINDS };
+enum finding_kind {
+    DIFFERS,
+    UNKNOWN,
+    MISSING,
+    MARK_LOST,
+    NUMBER,
+    FINDING_KINDS
+};
 
 /* It describes the first file, and counts all. */
 struct finding {
@@ -207,7 +214,7 @@ static void advise_conversion(struct check *c, struct finding *to)
 static void add_difference(struct check *c, const struct owned_file *f,
                            enum account_kind kind, const char *wanted)
 {
-    struct finding *to = count(c, DIFFERS, f);
+    struct finding *to = count(c, wanted != NULL ? DIFFERS : UNKNOWN, f);
     if (to == NULL) {
         return;
     }
@@ -352,6 +359,7 @@ static bool read_form(const char *source, enum share_owners *ret)
 static void put_findings(struct check *c, struct buf *to)
 {
     static const char *const codes[] = {[DIFFERS] = OWNERS_DIFFERS,
+                                        [UNKNOWN] = OWNERS_UNKNOWN,
                                         [MISSING] = OWNERS_MISSING,
                                         [MARK_LOST] = OWNERS_MARK_LOST,
                                         [NUMBER] = OWNERS_NUMBER};
