@@ -106,6 +106,7 @@ def checks(directory_of=lambda build: os.path.join(TOP, build)):
                                     {"KEELFS_DEBIAN": os.path.join(TOP, "build-try", release)})
                        for job in suite("build", "soak", "systemd")]
     parts.update({part: [with_full_workload(soak.pop(name)) for name in names] for part, names in SEPARATE.items()})
+    del soak["real catalogue"]  # it has only three of the entries
     parts["catalogue"] = [command("catalogue " + path.stem, "tests/catalogue/catalogue_test.py", "--entry", path.stem,
                                   env={**run.COMMON_ENV, **run.TEST_ENV, "KEELFS": "build/cmd/keelfs"}, real=True, online=True,
                                   after=builds["build"])
