@@ -6,7 +6,8 @@ import os
 import stat
 import subprocess
 
-from harness import ROOT, calls, remote, rig, tap
+from harness import calls, remote, rig, tap
+from harness.shares import Share
 from harness.tap import expect, expect_equal, test
 
 NOBODY = {"user": 65534, "group": 65534, "extra_groups": []}
@@ -146,29 +147,25 @@ def commands_that_write_local_files_follow_no_link_of_another_user(base):
         expect_equal(shell("ls -A; cat *", site.pki), "ca.key\nSECRET key\n")
 
 
-@test(limit=120, needs=("inotifywait", "findmnt", "unshare"))
+@test(limit=120, needs=("unshare",))
 def a_shared_directory_is_not_bound_through_a_link(base):
     with site_at(base) as site:
-        shell("mkdir bin etc etc/web run; echo 1 >etc/web/conf; ln -s etc roots; ln -s /bin/true bin/systemctl;"
-              "cp /bin/true bin/systemd-run;"
-              "printf '#!/bin/sh\\n[ $1 != --ready ] || { cat $DIRECTORY/*; kill $PPID; }' >bin/systemd-notify;"
-              "chmod +x bin/*", base)
+        shell("mkdir etc etc/web; echo 1 >etc/web/conf; ln -s etc roots", base)
         shell("ln -s %s link; ln -s %s up" % (site.pki, base), site.confined)
 
-        def share(source):
-            return subprocess.run(
-                ["unshare", "--mount", "--pid", "--mount-proc", "--kill-child", "bash", "-c", '"$0" start web.service; true',
-                 ROOT + "/packaging/share"], text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                env={"PATH": base + "/bin:/usr/bin:/bin", "DIRECTORY": base + "/roots/web", "KEELFS_MOUNT": site.root,
-                     "SOURCE": site.root + source, "RUNTIME_DIRECTORY": base + "/run"}).stdout
+        def sharing(source):
+            return Share(base, site.root, site.root + source, base + "/roots/web")
 
         for source in ("/a/link", "/a/up/pki", "/a/link/new"):
-            said = share(source)
-            expect(REFUSED in said and "SECRET" not in said, source + ": " + said)
+            with sharing(source) as share:
+                expect(not share.starts() and REFUSED in share.output(), source + ": " + share.output())
         expect_equal(os.listdir(site.pki), ["ca.key"])
-        expect("copied" in share("/a/etc/web"), "the first machine copies its directory")
+        with sharing("/a/etc/web") as share:
+            expect(share.starts() and "copied" in share.output(), "the first machine's copy: " + share.output())
         shell("echo shared >etc/web/conf", site.confined)
-        expect("shared" in share("/a/etc/web"), "the directory is bound")
+        with sharing("/a/etc/web") as share:
+            expect(share.starts(), share.output())
+            expect_equal(share.read("conf"), b"shared\n", "the bound directory")
 
 
 @test(limit=120)

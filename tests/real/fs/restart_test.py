@@ -18,11 +18,11 @@ from harness.inotify import MASKS, Watcher
 from harness.locks import wait_for_waiter
 from harness.ports import free_ports
 from harness.service import Service
+from harness.shares import Share
 from harness.tap import expect, expect_equal, test
 
 NAMES = sum(MASKS[name] for name in ("CREATE", "CLOSE_WRITE", "DELETE", "MOVED_FROM", "MOVED_TO"))
 LOST = "%=events-lost"
-SHARE = os.path.abspath(os.path.dirname(__file__) + "/../../../packaging/share")
 
 
 def options(*more):
@@ -506,31 +506,25 @@ def a_watch_that_is_added_during_a_crash_works_or_fails(base):
             expect_events(watcher, name + ": CREATE f")
 
 
-@test(limit=90, needs=["inotifywait", "findmnt", "unshare"])
-def a_share_renews_its_watches_if_a_directory_was_skipped(base):
-    """The first inotifywait skips a directory silently, as it does if a crash aborts its listing."""
+@test(limit=90, needs=["strace", "unshare"])
+def a_share_watches_a_directory_whose_listing_was_aborted(base):
+    """A crash of keelfs fails the calls in flight. Here, that hits the first listing of a new directory."""
     rig.need_root("a bind mount")
+    aborts = ["strace", "-o", base + "/trace", "-P", base + "/etc/new", "-e", "trace=getdents64",
+              "-e", "inject=getdents64:error=ECONNABORTED:when=1"]
     with running(member(base)) as node:
         root = node.mounts[0]
-        os.makedirs(root + "/conf/sub")
-        os.mkdir(base + "/bin")
-        skips_once = '[ -e ready ] || skip=@$DIRECTORY/sub; exec %s "$@" $skip' % shutil.which("inotifywait")
-        for name, script in (("systemctl", ""), ("systemd-run", ""), ("inotifywait", skips_once),
-                             ("systemd-notify", '[ "$1" != --ready ] || printf x >>ready')):
-            put(base + "/bin/" + name, b"#!/bin/sh\n" + script.encode())
-            os.chmod(base + "/bin/" + name, 0o755)
-        with subprocess.Popen(
-                ["unshare", "--pid", "--mount-proc", "--kill-child", SHARE, "start", "web.service"], cwd=base,
-                env={"PATH": base + "/bin:/usr/bin:/bin", "DIRECTORY": base + "/etc", "KEELFS_MOUNT": root,
-                     "SOURCE": root + "/conf", "RUNTIME_DIRECTORY": base}) as share:
-            try:
-                tap.wait_until(lambda: calls.read_or_none(base + "/ready") == b"xx", 20, "the second set of watches")
-                os.unlink(base + "/changed")
-                ctl(node, "put", "/conf/sub/f", "x")
-                tap.wait_until(lambda: os.path.exists(base + "/changed"), 20, "the report of the change")
-                expect_equal(read(base + "/ready"), b"xx", "one mark for each set of watches")
-            finally:
-                share.kill()
+        os.makedirs(root + "/draft/sub")
+        os.mkdir(root + "/conf")
+        with Share(base, root, root + "/conf", base + "/etc", aborts) as share:
+            expect(share.starts(), share.output())
+            put(root + "/conf/first", b"x")
+            share.reload("a new file")  # the scans of the start are over
+            os.rename(root + "/draft", root + "/conf/new")
+            share.reload("a new directory")
+            expect(b"ECONNABORTED" in read(base + "/trace"), "no listing was aborted")
+            ctl(node, "put", "/conf/new/sub/f", "x")
+            share.reload("a change below that directory")
 
 
 @test(limit=60, needs=["mount"])

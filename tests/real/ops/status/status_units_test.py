@@ -41,6 +41,23 @@ RETRYING = {**CRASHED, "ActiveState": "activating", "SubState": "auto-restart"}
 FAILED_IN_STOP = {**CRASHED, "ExecMainExitTimestampMonotonic": 50}
 NO_MAIN_PROCESS = {**CRASHED, "Type": "forking", "ExecMainStatus": 0, "ExecMainExitTimestampMonotonic": 0}
 SHARING = {"StatusText": "Sharing /cluster/my app as /etc/app"}
+GROUP = {"Type": "oneshot", "RemainAfterExit": "yes", "ExecStart": "{ path=/bin/true ; argv[]=/bin/true ; ignore_errors=no }"}
+ENDED = {**INACTIVE, "InactiveExitTimestampMonotonic": 10}
+OWNERS = "share_owner_differs\tthe key of %s has another owner\tconvert it\n"
+
+# Units that no share is named after.
+DAEMONS = {"db@up.service": {}, "db@down.service": CRASHED, "db@off.service": INACTIVE}
+# The files "state" and "details" of cmd/share/state.h.
+PUBLISHED = {
+    "pair": ({"units": "db@up.service db@down.service"}, {}),
+    "rejected": ({"change": "held"}, {"machine": "n7", "cause": "the check has failed"}),
+    "pending": ({"change": "waiting"}, {}),
+    "busy": ({"busy": "yes"}, {"busy": "my leases", "ignore": "*.pid"}),
+    "quitter": ({"quitter.service": 10}, {}),
+    "paused": ({"paused.service": 5}, {}),
+    "named": ({"owners": "names"}, {"findings": OWNERS % "named"}),
+    "numbered": ({"owners": "numbers"}, {"findings": OWNERS % "numbered"}),
+}
 
 # The unit, its properties, those of its service, its expected state, and the code of its warning.
 TABLE = [
@@ -84,6 +101,18 @@ TABLE = [
     ("share@nightly", SHARING, {**CRASHED, "TriggeredBy": "nightly.timer"}, "idle", None),
     ("share@delayed", SHARING, {**CRASHED, "TriggeredBy": "delayed.timer"}, "failing", "reload_failed"),
     ("share@cron", SHARING, {**CRASHED, "Type": "oneshot", "ActiveEnterTimestampMonotonic": 0}, "idle", None),
+    ("share@grouped", SHARING, {**GROUP, "ConsistsOf": "db@off.service db@up.service"}, "running", None),
+    ("share@hollow", SHARING, {**GROUP, "ConsistsOf": "db@off.service"}, "idle", None),
+    ("share@masking", SHARING, {**GROUP, "ConsistsOf": "db@up.service db@down.service"}, "failing", "shared_service_failed"),
+    ("share@pair", SHARING, {**INACTIVE, "LoadState": "not-found"}, "failing", "shared_service_failed"),
+    ("share@misnamed", SHARING, {**INACTIVE, "LoadState": "not-found"}, "idle", None),
+    ("share@rejected", SHARING, {}, "failing", "share_held_back"),
+    ("share@pending", SHARING, {}, "running", None),
+    ("share@busy", SHARING, {}, "running", "share_file_busy"),
+    ("share@quitter", SHARING, ENDED, "failing", "shared_service_failed"),
+    ("share@paused", SHARING, ENDED, "idle", None),
+    ("share@named", SHARING, {}, "running", "share_owner_differs"),
+    ("share@numbered", SHARING, {}, "running", None),
 ]
 
 
@@ -116,18 +145,34 @@ def each_unit_is_listed_and_only_faults_are_warnings(_):
             describe(name + ".service", service)
             describe("keelfs-reload@%s.service" % name, INACTIVE)
             describe("keelfs-reload@%s.path" % name, {})
+    for unit, properties in DAEMONS.items():
+        describe(unit, properties)
+    for name, (state, details) in PUBLISHED.items():
+        (root / "run/keelfs-share" / name).mkdir(parents=True)
+        for file, fields in ("state", {"units": name + ".service", **state}), ("details", details):
+            (root / "run/keelfs-share" / name / file).write_text("".join("%s=%s\0" % field for field in fields.items()))
     describe("keelfs-reload@deaf.path", INACTIVE)
     describe("keelfs-reload@delayed.service", {**CRASHED, "StateChangeTimestampMonotonic": 50})
     status = json.loads(m.run("status", "-w", "json", status=1))
+    warnings = [p for p in status["problems"] if p["severity"] != "note"]
     for unit, _, _, _, code in TABLE:
-        found = [p["code"] for p in status["problems"] if p["severity"] != "note" and unit.split("@")[1] in p["text"]]
-        expect_equal(found, [code] if code else [], "the warnings for " + unit)
+        name = unit.split("@")[1]
+        if name not in ("masking", "pair"):
+            found = [p["code"] for p in warnings if name in p["text"]]
+            expect_equal(found, [code] if code else [], "the warnings for " + unit)
+    expect_equal([p["code"] for p in warnings if "db@down" in p["text"]], ["shared_service_failed"] * 2, "masking and pair")
+    for code, text, fix in (
+            ("share_held_back", "on n7 the check has failed; a restart or reboot would load it", "undo '/cluster/my app'"),
+            ("share_file_busy", "the file my leases", "keelfs share busy --ignore '*.pid' --ignore 'my leases'")):
+        expect(any(p["code"] == code and text in p["text"] and fix in p["fix"] for p in warnings), "%s: %s" % (code, warnings))
     expect_equal([(s["unit"], s["state"]) for s in status["services"]], sorted(("keelfs-" + row[0], row[3]) for row in TABLE))
     expect("keelfs undo '/cluster/my app';" in m.run("status", status=1), "the fix lacks its directory")
     expect("keelfs deploy erased DIR" in json.dumps(status), "the fix of an agent without its directory")
     expect_equal(["unheard" in p["text"] for p in status["problems"] if "try-reload-or-restart" in p["fix"]], [True])
     notes = " ".join(p["text"] for p in status["problems"] if p["severity"] == "note")
     expect_equal([name in notes for name in ("unused", "forgotten", "misspelled", "deaf")], [False, True, True, True], notes)
+    for note in "has no misnamed.service", "keelfs-share@pending is waiting", "the key of numbered":
+        expect(note in notes, "%s: %s" % (note, notes))
 
     (root / "units").rename(root / "gone")
     expect("cannot ask systemd" in m.run("status"), "a failure of systemctl is not noted")
