@@ -37,7 +37,7 @@ On a terminal they also escape control characters in the contents of files.
 
 def markdown(text: str) -> str:
     """Escapes the text for a table's cell, and marks flags and quoted commands as code."""
-    parts = re.split(r"('keelfs [^']*'|(?<![\w-])--[a-z][\w-]*(?:=[\w-]+)?)", text)
+    parts = re.split(r"('(?:keelfs|systemctl) [^']*'|(?<![\w-])--[a-z][\w-]*(?:=[\w-]+)?)", text)
     return "".join("`" + part.strip("'") + "`" if i % 2 else re.sub(r"([\\*<\[])", r"\\\1", part)
                    for i, part in enumerate(parts)).replace("|", "\\|")
 

@@ -104,8 +104,8 @@ void overview_write_json(const struct overview *o, struct buf *to)
 
 void overview_write_metrics(const struct overview *o, struct buf *to)
 {
-    buf_puts(to, "# HELP keelfs_status_problems The problems that 'keelfs "
-                 "status' lists.\n"
+    buf_puts(to, "# HELP keelfs_status_problems The cluster's problems; "
+                 "'keelfs status' checks more.\n"
                  "# TYPE keelfs_status_problems gauge\n");
     for (size_t i = 0; i < o->problems_count; i++) {
         const struct problem *p = &o->problems[i];

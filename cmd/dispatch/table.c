@@ -781,7 +781,8 @@ static const struct ctl_command internal[] = {
      .is_exact = true},
     {.name = "leader",
      .words = "prepare|elect|run|end SERVICE",
-     .help = "Run a systemd service on one machine, for keelfs-leader@",
+     .help = "Elect a service; systemd runs this after 'systemctl enable "
+             "--now keelfs-leader@SERVICE'",
      .example = "elect redis-server",
      .connection = CTL_CLIENT,
      .run = ctl_leader,
