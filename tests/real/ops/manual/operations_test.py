@@ -32,6 +32,7 @@ END = "--- end of what it prints ---"
 SYSTEMCTL = r"""#!/bin/bash
 # systemctl [OPTION...] start|stop|restart|kill|disable UNIT [OPTION]: as the unit does
 while [[ $1 == -* ]]; do shift; done
+[[ $* != "enable --now keelfs" ]] || set -- start keelfs
 log=/var/log/keelfs.log pid=/run/keelfs.pid
 [[ $1$2 != reload*nginx ]] || exec nginx -s reload
 if [[ $2 == keelfs-agent@* ]]; then
