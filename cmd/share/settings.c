@@ -90,7 +90,7 @@ static void read_environment(const char *text, struct buf *variables)
 {
     while (*(text += strspn(text, " ")) != '\0') {
         scoped_buf word = {0};
-        const char end = *text == '"' ? *text++ : ' ';
+        const int end = *text == '"' ? *text++ : ' ';
         while (*text != '\0' && *text != end) {
             if (*text == '\\' && text[1] != '\0') {
                 text += 1 + take_escape(text + 1, &word);

@@ -33,9 +33,13 @@ struct sharing {
     bool has_warned; /* that the binding cannot be recorded */
 
     struct buf local_owners;
-    enum share_owners owners; /* as last known */
-    int64_t owners_ns;        /* when they were last checked */
-    uint64_t owners_events;   /* the scans and events up to then */
+    enum share_owners owners;  /* what the share should use */
+    enum share_owners marking; /* what it used after `top_events` events */
+    uint64_t top_events;
+    /* When the owners were last checked, and what was known then. */
+    int64_t owners_ns;
+    uint64_t checked_scans;
+    enum share_owners checked_marking;
 };
 
 static struct share_settings read_settings(struct arena *arena,
@@ -225,16 +229,21 @@ static void check_owners(struct sharing *g)
 {
     struct runner *s = &g->runner;
     scoped_buf findings = {0};
-    const uint64_t events = s->files.scans + s->watcher.top_events;
-    const int64_t period_ns = events != g->owners_events ? OWNERS_SOON_NS
+    if (g->top_events != s->watcher.top_events) { /* usually a verdict */
+        g->top_events = s->watcher.top_events;
+        g->marking = owners_of(s->settings.source);
+    }
+    const bool has_changed =
+        s->files.scans != g->checked_scans || g->marking != g->checked_marking;
+    const int64_t period_ns = has_changed ? OWNERS_SOON_NS
                               : fields_has(&s->details, "findings", "")
                                   ? OWNERS_ROUTINE_NS
                                   : OWNERS_REPEAT_NS;
     if (g->owners_ns != 0 && job_now_ns() - g->owners_ns < period_ns) {
         return;
     }
-    if (s->settings.owners[0] == '\0' &&
-        owners_of(s->settings.source) == OWNERS_NAMES) {
+    g->marking = owners_of(s->settings.source);
+    if (s->settings.owners[0] == '\0' && g->marking == OWNERS_NAMES) {
         g->owners = OWNERS_NAMES;
     }
     const bool is_whole =
@@ -244,7 +253,8 @@ static void check_owners(struct sharing *g)
     if (!is_whole) {
         return;
     }
-    g->owners_events = events;
+    g->checked_scans = s->files.scans;
+    g->checked_marking = g->marking;
     if (!fields_has(&s->details, "findings", buf_text(&findings))) {
         log_findings(&findings);
         fields_set(&s->details, "findings", buf_text(&findings));
