@@ -163,7 +163,7 @@ def no_command_ignores_its_endpoints(_):
     nowhere = "127.0.0.1:%d" % joined.three_ports()
     words = {"lock": ["l"], "txn": [], "user add": ["u:p"], "user passwd": ["u", "--interactive=false"],
              "auth disable": [], "snapshot restore": ["none"], "guard": [], "csi": [], "keep": [], "mount": [], "join": [],
-             "init": ["x"],
+             "init": ["x"], "share": [], "sharing": [],  # their examples would change the host
              "restore": [], "make-mirror": [nowhere], "deploy": ["app", "--status", "--command-timeout=1s"],
              "render": ["/a/", "--to=f", "--each={name}", "--once", "--command-timeout=1s"]}
     # The server refuses the flag. The tests of the agents and of register give it. Only systemd runs `leader`.

@@ -39,7 +39,10 @@ ARGUMENTS = {
 # These need neither root nor a cluster.
 STANDALONE = {"server", "snapshot status", "snapshot restore", "version", "completion", "options", "help"}
 # Only systemd units and containers run these.
-INTERNAL = {"start", "agent run", "guard", "leader", "csi", "keep", "cluster create", "cluster restore", "machine replace"}
+INTERNAL = {"start", "agent run", "guard", "leader", "csi", "keep", "cluster create", "cluster restore", "machine replace",
+            "sharing"}
+# This acts on the host's own systemd, so share_trial_test.py makes its mistakes on a machine that boots.
+ON_THE_HOST = {"share"}
 # These need root, but no running cluster.
 SETUP = {"init", "join", "restore", "recover", "install", "move", "agent remove"}
 
@@ -131,7 +134,7 @@ def check_cells(m, cells, **more):
 
 def check_commands(m, pattern, exceptions, special=(), **more):
     check_cells(m, [([*c.name.split(), *arguments_of(m, c)], dict(special).get(c.name, pattern))
-                    for c in commands() if c.name not in STANDALONE | INTERNAL | exceptions], **more)
+                    for c in commands() if c.name not in STANDALONE | INTERNAL | ON_THE_HOST | exceptions], **more)
 
 
 def hurry(m):
