@@ -73,8 +73,13 @@ def annotation(rule: str, name: str) -> str:
 
 def alerts(text: str) -> str:
     """Returns the section of the alerts."""
-    rows = [f"| `{rule.split()[0]}` | {annotation(rule, 'summary')} | {annotation(rule, 'description')} |\n"
-            for rule in text.split("- alert: ")[1:]]
+    rows = []
+    first_use: dict[str, str] = {}
+    for rule in text.split("- alert: ")[1:]:
+        name, remedy = rule.split()[0], annotation(rule, "description")
+        if first_use.setdefault(remedy, name) != name:
+            remedy = f"See `{first_use[remedy]}`."
+        rows.append(f"| `{name}` | {annotation(rule, 'summary')} | {remedy} |\n")
     return "\n## Alerts\n\n| alert | says | what to do |\n|---|---|---|\n" + "".join(rows)
 
 

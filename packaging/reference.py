@@ -9,6 +9,9 @@ import sys
 
 from man import Program, blocks, items
 
+FirstUse = dict[tuple[str, str], str]  # the first command that has a flag with a meaning
+
+HEADING = "\n| flag | meaning |\n|---|---|\n"
 DIFFERENCES = "../guides/ETCD.md#differences-from-etcdctl"
 INTRODUCTION = f"""\
 <!-- Do not edit: ./dev docs generates it with packaging/reference.py -->
@@ -42,10 +45,27 @@ def markdown(text: str) -> str:
                    for i, part in enumerate(parts)).replace("|", "\\|")
 
 
+def row(flag: str, meaning: str) -> str:
+    """Converts one flag."""
+    return "| `" + flag.replace("|", "\\|") + f"` | {markdown(meaning)} |\n"
+
+
 def table(lines: list[str]) -> str:
     """Converts a list of flags."""
-    rows = "".join("| `" + name.replace("|", "\\|") + f"` | {markdown(text)} |\n" for name, text in items(lines))
-    return "\n| flag | meaning |\n|---|---|\n" + rows
+    return HEADING + "".join(row(*item) for item in items(lines))
+
+
+def command_table(name: str, lines: list[str], first_use: FirstUse) -> str:
+    """Converts a command's flags. If it shares several with an earlier command, one row refers to that."""
+    flags = [(flag, meaning, first_use.setdefault((flag, meaning), name)) for flag, meaning in items(lines)]
+    shared: dict[str, list[str]] = {}
+    for flag, _, first in flags:
+        shared.setdefault(first, []).append(f"`{flag.split()[0]}`")
+    shared = {first: names for first, names in shared.items() if first != name and len(names) > 1}
+    rows = [row(flag, meaning) for flag, meaning, first in flags if first not in shared]
+    rows += [f"| {', '.join(names)} | As for [`{first}`](#{first.replace(' ', '-')}) |\n"
+             for first, names in shared.items()]
+    return HEADING + "".join(rows)
 
 
 def reasons(lines: list[str]) -> str:
@@ -58,7 +78,7 @@ def reasons(lines: list[str]) -> str:
     return "\n| flags | reason |\n|---|---|\n" + rows
 
 
-def command(program: Program, name: str, about: str) -> str:
+def command(program: Program, name: str, about: str, first_use: FirstUse) -> str:
     """Returns the section of one command."""
     example, usage, *groups = blocks(program.output("help", *name.split()))
     text = f"\n### {name}\n\n{markdown(about)}.\n\n    {usage[0]}\n"
@@ -69,7 +89,7 @@ def command(program: Program, name: str, about: str) -> str:
     for title, *lines in groups:
         formats = re.match(r"Global flags: .*-w ([a-z|]+)", title)
         if title == "Flags:":
-            text += table(lines)
+            text += command_table(name, lines, first_use)
         elif formats:
             text += f"\nOutput formats: simple, {formats[1].replace('|', ', ')}.\n"
     return text
@@ -92,9 +112,10 @@ def page(program: Program) -> str:
     """Returns the whole page."""
     text = INTRODUCTION + "\n## Global flags\n\nEach has a variable, such as `ETCDCTL_ENDPOINTS`. The flag overrides it.\n"
     text += table(program.output("options").splitlines())
+    first_use: FirstUse = {}
     for title, *lines in blocks(program.output("--help"))[2:-1]:
         text += f"\n## {title.rstrip(':')}\n"
-        text += "".join(command(program, name, about) for name, about in items(lines))
+        text += "".join(command(program, name, about, first_use) for name, about in items(lines))
     return text + server(program)
 
 
