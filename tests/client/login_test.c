@@ -1,5 +1,10 @@
 /* Logging in to a member that is slow to check a password. */
 
+#include <netinet/in.h>
+#include <stdio.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
 #include "fake.h"
 #include "rig.h"
 
@@ -89,4 +94,27 @@ TEST(login, a_quick_check_restores_the_short_limit)
     rig_for_ms(&rig, 5500);
     EXPECT_INT(logins, 2);
     end();
+}
+
+/* The kernel accepts connections for a member that hangs. No scouts replace the
+ * last endpoint of a round, so a longer limit would delay the next round. */
+TEST(login, a_member_that_sends_nothing_gets_no_more_time)
+{
+    struct sockaddr_in at = {.sin_family = AF_INET,
+                             .sin_addr = {htonl(INADDR_LOOPBACK)}};
+    socklen_t size = sizeof at;
+    char address[32];
+    const char *endpoint = address;
+    const int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    EXPECT_INT(bind(fd, (struct sockaddr *)&at, size), 0);
+    EXPECT_INT(listen(fd, 16), 0);
+    EXPECT_INT(getsockname(fd, (struct sockaddr *)&at, &size), 0);
+    (void)snprintf(address, sizeof address, "127.0.0.1:%u", ntohs(at.sin_port));
+    rig_begin(&rig);
+    rig_connect(&rig, &endpoint, 1, &as_user);
+    rig_for_ms(&rig, 20000);
+    EXPECT(rig.downs >= 4);
+    rig_disconnect(&rig);
+    rig_end(&rig);
+    (void)close(fd);
 }
