@@ -40,7 +40,10 @@ static int64_t time_left_ns(const struct elected_unit *u)
 static _Noreturn void watch(struct elected_unit *u, int caller_fd)
 {
     struct pollfd caller = {.fd = caller_fd, .events = POLLIN};
-    bool has_killed = false;
+    /* systemd skips ExecStop= unless the stop is requested before the kill. The
+     * term requests it at the deadline, but may hang. */
+    const int64_t notice_ns = u->ttl_s * SECOND_NS / 40;
+    bool has_hurried = false, has_killed = false;
     sigset_t all;
     (void)sigfillset(&all);
     (void)pthread_sigmask(SIG_SETMASK, &all, NULL);
@@ -48,6 +51,11 @@ static _Noreturn void watch(struct elected_unit *u, int caller_fd)
     (void)unsetenv("NOTIFY_SOCKET");      /* systemctl would use it */
     while (caller.fd >= 0 || may_run(u)) {
         const int64_t left_ns = time_left_ns(u);
+        if (left_ns > 0 && left_ns <= notice_ns && !has_hurried) {
+            has_hurried = true;
+            unit_hurry(u, left_ns);
+            continue;
+        }
         if (left_ns <= 0) {
             unit_block(u); /* or else Restart= would start it again */
             if (unit_kill(u, killer_delay_ns(u) * 2 / 3) && !has_killed) {
@@ -56,9 +64,10 @@ static _Noreturn void watch(struct elected_unit *u, int caller_fd)
                          u->service);
             }
         }
+        const int64_t next_ns = has_hurried ? left_ns : left_ns - notice_ns;
         const int wait_ms = left_ns <= 0 ? OVERDUE_MS
-                            : left_ns < IDLE_MS * MS_NS
-                                ? (int)(left_ns / MS_NS) + 1
+                            : next_ns < IDLE_MS * MS_NS
+                                ? (int)(next_ns / MS_NS) + 1
                                 : IDLE_MS;
         if (poll(&caller, 1, wait_ms) > 0) {
             caller.fd = -1;

@@ -273,6 +273,16 @@ def stop_commands_finish_while_systemd_is_stuck(base):
 
 
 @test(limit=300, needs=NEEDS, soak="boots a machine")
+def exec_stop_runs_while_the_election_hangs(base):
+    """systemd skips ExecStop= if the service is killed before its stop was requested."""
+    m = lone_machine(base, {"app": "[Service]\nExecStart=sleep 1d\nExecStop=touch /run/stopped\n"})
+    say(m, "systemctl -q enable --now keelfs-leader@app")
+    eventually(m, "pgrep -fx 'sleep 1d'")
+    say(m, "kill -STOP %s $(pgrep -nf 'keelfs leader ru[n]')" % main_pid(m, "keelfs-leader@app"))
+    eventually(m, "test -e /run/stopped")
+
+
+@test(limit=300, needs=NEEDS, soak="boots a machine")
 def a_refused_election_stops_nothing(base):
     m = lone_machine(base, {"app": "[Service]\nExecStart=sleep 1d\n"})
     for _ in range(2):  # the second time, the service has the guard of an earlier election
