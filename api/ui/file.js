@@ -146,7 +146,7 @@ export function modeText({ letter, mode }) {
   }).join("");
 }
 
-// The member's accounts by name ID (store/FORMAT.md).  Names that share an ID identify nobody.
+// The member's accounts by name ID.  Names that share an ID identify nobody.
 const names = { users: new Map(), groups: new Map() };
 const [NAME_ID_FIRST, NAME_ID_COUNT] = [2010000000, 130000000];
 

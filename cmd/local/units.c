@@ -61,7 +61,8 @@ bool units_read(struct arena *arena, const struct buf *names, struct units *ret)
         "--property=Id,ActiveState,SubState,Result,ReloadResult,StatusText,"
         "LoadState,NRestarts,Type,RemainAfterExit,TriggeredBy,Environment,"
         "EnvironmentFiles,ExecStart,ExecMainStatus,ConsistsOf,Job,"
-        "DefaultDependencies,ControlGroup,FragmentPath,SourcePath,"
+        "CanReload,Restart,DefaultDependencies,ControlGroup,FragmentPath,"
+        "SourcePath,"
         "ExecMainExitTimestampMonotonic,"
         "InactiveExitTimestampMonotonic,ActiveEnterTimestampMonotonic,"
         "ActiveExitTimestampMonotonic,StateChangeTimestampMonotonic";

@@ -1,7 +1,9 @@
 #include "cmd/share/binding.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <fnmatch.h>
 #include <stdio.h>
 #include <sys/mount.h>
 #include <sys/stat.h>
@@ -120,15 +122,17 @@ enum status binding_find_source(const struct share_settings *s,
     }
     if (found.error == ENOTDIR) {
         return fault_set(reterr, ST_INVALID,
-                         "%s is not a directory: correct SOURCE", s->source);
+                         "%s is not a directory: correct SOURCE or --source",
+                         s->source);
     }
     if (found.error != 0 && found.error != ENOENT) {
         return ST_OK;
     }
     if (!found.is_on_mount) {
-        return fault_set(reterr, ST_INVALID,
-                         "%s is not on a keelfs mount: correct SOURCE",
-                         s->source);
+        return fault_set(
+            reterr, ST_INVALID,
+            "%s is not on a keelfs mount: correct SOURCE or --source",
+            s->source);
     }
     *ret = found.error == 0 ? SOURCE_PRESENT : SOURCE_MISSING;
     return ST_OK;
@@ -152,7 +156,22 @@ static void remove_tree(int parent, const char *name)
     (void)run_in(parent, (const char *[]){"rm", "-rf", "--", name, NULL});
 }
 
+bool binding_is_root(const struct share_settings *s)
+{
+    char point[PATH_MAX], root[PATH_MAX];
+    return mount_table_find_path(s->source, point, root) &&
+           strcmp(point, s->source) == 0;
+}
+
 /* Returns 0 or an errno. cp prints its own errors. */
+static int fill(const struct share_settings *s, enum share_owners owners,
+                int fd)
+{
+    const int error = owners == OWNERS_NAMES ? owners_mark(fd) : 0;
+    const char *const words[] = {"cp", "-aT", s->directory, ".", NULL};
+    return error != 0 || run_in(fd, words) ? error : EIO;
+}
+
 static int make_copy(const struct share_settings *s, enum share_owners owners,
                      int parent, const char *copy)
 {
@@ -162,25 +181,63 @@ static int make_copy(const struct share_settings *s, enum share_owners owners,
     if (fd < 0) {
         return errno;
     }
-    int error = owners == OWNERS_NAMES ? owners_mark(fd) : 0;
-    if (error == 0 &&
-        !run_in(fd, (const char *[]){"cp", "-aT", s->directory, ".", NULL})) {
-        error = EIO;
-    }
+    const int error = fill(s, owners, fd);
     (void)close(fd);
     return error;
 }
 
 /* The copy is renamed into place. If two machines do so at once, one fails. */
-enum status binding_seed(const struct share_settings *s,
-                         enum share_owners owners, struct fault *reterr)
+static enum status seed_beside(const struct share_settings *s,
+                               enum share_owners owners, struct fault *reterr)
 {
     char above[PATH_MAX], host[HOST_NAME_MAX + 1] = "";
     scoped_buf copy = {0};
+    int parent;
+    const char *name = safe_path_last(s->source);
+    (void)gethostname(host, sizeof host - 1);
+    buf_printf(&copy, "%s.new-%s", name, host);
+    (void)snprintf(above, sizeof above, "%.*s", (int)(name - s->source),
+                   s->source);
+    enum status st =
+        safe_path_open(above, PINNED | O_CREAT, 0755, &parent, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
+    remove_tree(parent, buf_text(&copy));
+    int error = make_copy(s, owners, parent, buf_text(&copy));
+    if (error == 0 && renameat(parent, buf_text(&copy), parent, name) != 0) {
+        error = errno;
+    }
+    if (error != 0) {
+        remove_tree(parent, buf_text(&copy));
+        st = fault_set(reterr, access(s->source, F_OK) == 0 ? ST_EXISTS : ST_IO,
+                       "%s", strerror(error));
+    }
+    (void)close(parent);
+    return st;
+}
+
+static enum status seed_root(const struct share_settings *s,
+                             enum share_owners owners, struct fault *reterr)
+{
+    int root;
+    const enum status st = safe_path_open(s->source, PINNED, 0, &root, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
+    const int error = fill(s, owners, root);
+    (void)close(root);
+    if (error != 0) {
+        binding_unseed(s);
+    }
+    return error == 0 ? ST_OK : fault_set(reterr, ST_IO, "%s", strerror(error));
+}
+
+enum status binding_seed(const struct share_settings *s,
+                         enum share_owners owners, struct fault *reterr)
+{
     struct stat local;
     struct fault why;
-    int parent, error = EIO;
-    const char *name = safe_path_last(s->source);
     if (stat(s->directory, &local) != 0) {
         return fault_set(reterr, ST_NOT_FOUND,
                          "%s does not exist. To share another directory, run "
@@ -190,39 +247,39 @@ enum status binding_seed(const struct share_settings *s,
     if (!S_ISDIR(local.st_mode)) {
         return fault_set(reterr, ST_INVALID,
                          "cannot copy %s to %s, because it is not a directory: "
-                         "correct DIRECTORY",
+                         "correct DIRECTORY or --directory",
                          s->directory, s->source);
     }
-    (void)gethostname(host, sizeof host - 1);
-    buf_printf(&copy, "%s.new-%s", name, host);
-    (void)snprintf(above, sizeof above, "%.*s", (int)(name - s->source),
-                   s->source);
-    if (safe_path_open(above, PINNED | O_CREAT, 0755, &parent, &why) == ST_OK) {
-        remove_tree(parent, buf_text(&copy));
-        error = make_copy(s, owners, parent, buf_text(&copy));
-        if (error == 0 &&
-            renameat(parent, buf_text(&copy), parent, name) != 0) {
-            error = errno;
-        }
-        if (error != 0) {
-            remove_tree(parent, buf_text(&copy));
-        }
-        (void)close(parent);
-        (void)snprintf(why.text, sizeof why.text, "%s", strerror(error));
-    }
-    if (error == 0) {
-        return ST_OK;
-    }
-    return fault_set(reterr, access(s->source, F_OK) == 0 ? ST_EXISTS : ST_IO,
+    const enum status st = binding_is_root(s) ? seed_root(s, owners, &why)
+                                              : seed_beside(s, owners, &why);
+    return st == ST_OK
+               ? ST_OK
+               : fault_set(
+                     reterr, st,
                      "cannot copy %s to %s (%.200s): share it from a machine "
                      "that can write there first",
                      s->directory, s->source, why.text);
 }
 
+static void empty_root(const char *root)
+{
+    DIR *dir = opendir(root);
+    for (const struct dirent *e; dir != NULL && (e = readdir(dir)) != NULL;) {
+        if (fnmatch(".?(.|keelfs)", e->d_name, FNM_EXTMATCH) != 0) {
+            remove_tree(dirfd(dir), e->d_name);
+        }
+    }
+    if (dir != NULL) {
+        (void)closedir(dir);
+    }
+}
+
 void binding_unseed(const struct share_settings *s)
 {
     int parent;
-    if (safe_path_open_parent(s->source, &parent, NULL) == ST_OK) {
+    if (binding_is_root(s)) {
+        empty_root(s->source);
+    } else if (safe_path_open_parent(s->source, &parent, NULL) == ST_OK) {
         remove_tree(parent, safe_path_last(s->source));
         (void)close(parent);
     }

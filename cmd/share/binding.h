@@ -25,8 +25,11 @@ enum source_state {
 enum status binding_find_source(const struct share_settings *s,
                                 enum source_state *ret,
                                 struct fault *reterr) MUST_USE;
-/* Copies the directory to the missing source. If another machine is faster, the
- * result is ST_EXISTS. */
+/* Whether the source is a mount point, as on a machine that is confined to it.
+ * Such a source exists even before the first copy. */
+bool binding_is_root(const struct share_settings *s);
+/* Copies the directory to the missing or empty source. If another machine is
+ * faster, the result is ST_EXISTS. */
 enum status binding_seed(const struct share_settings *s,
                          enum share_owners owners,
                          struct fault *reterr) MUST_USE;

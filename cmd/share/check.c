@@ -4,6 +4,7 @@
 #include <fcntl.h>
 #include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -16,9 +17,16 @@
 #define TIMEOUT_NS  (60 * SECOND_NS)
 #define OUTPUT_SIZE ((size_t)2000)
 
+/* The environment is the same under `keelfs share` and in the unit. Programs
+ * such as Python load code from their working directory, so that is not the
+ * share. */
 static bool prepare(const void *directory)
 {
-    return setpgid(0, 0) == 0 && chdir(directory) == 0;
+    static const char path[] =
+        "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+    return setpgid(0, 0) == 0 && chdir("/") == 0 && clearenv() == 0 &&
+           setenv("PATH", path, 1) == 0 && setenv("HOME", "/root", 1) == 0 &&
+           setenv("DIRECTORY", directory, 1) == 0;
 }
 
 /* Keeps the end of the output. It reads no more than a pipe holds, so that a

@@ -102,11 +102,18 @@ void daemon_record_end(const struct buf *before, const struct buf *unit,
         fields_has(unit, "SubState", "exited") &&
         (!fields_has(before, "SubState", "exited") ||
          fields_has(state, fields_get(unit, "Id"), run_of(before)));
+    /* Only a request leaves a unit inactive after an error, or despite
+     * Restart=always. One that starts on demand may exit when it is idle. */
+    const bool may_have_given_up =
+        fields_has(unit, "ActiveState", "inactive") &&
+        fields_has(unit, "Result", "success") &&
+        !fields_has(unit, "Restart", "always") &&
+        fields_has(unit, "TriggeredBy", "") &&
+        !fields_has(unit, "Type", "dbus");
     /* A daemon that a timer starts would otherwise pass for a job. */
-    const bool has_ended = unit_is_job(unit)
-                               ? unit_state_of(unit) == UNIT_FAILED
-                               : fields_has(unit, "ActiveState", "inactive") &&
-                                     unit_has_ended_by_itself(unit);
+    const bool has_ended =
+        unit_is_job(unit) ? unit_state_of(unit) == UNIT_FAILED
+                          : may_have_given_up && unit_has_ended_by_itself(unit);
     if (has_lost_its_processes || has_ended) {
         fields_set(state, fields_get(unit, "Id"), run_of(unit));
     }

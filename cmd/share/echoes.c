@@ -2,67 +2,105 @@
 
 #include "lib/base/time_units.h"
 
-#define ECHO_NS        (2 * SECOND_NS) /* after the end of a reload */
-#define FIRST_PAUSE    3
-#define SECOND_PAUSE   4
-#define ECHOES_MAX     5
-#define PAUSE_NS       (3 * SECOND_NS)
-#define GAP_MAX_NS     (10 * SECOND_NS) /* between the changes of a series */
-#define SERIES_MAX_NS  (30 * SECOND_NS)
-#define BRIEF_NS       (15 * SECOND_NS)
-#define FADING_TIME_NS (300 * SECOND_NS)
+#define ECHO_NS (10 * SECOND_NS) /* after the end of a reload */
+/* An independent writer rarely hits a reload itself, but may well follow one.
+ */
+#define WEIGHT_DURING        10
+#define WEIGHT_AFTER_RESTART 3
+#define WEIGHT_AFTER_RELOAD  1
+#define WEIGHT_MAX           30
 
-void echoes_note(struct echoes *e, const struct last_reload *reload,
-                 bool is_first, int64_t now_ns)
+#define PAUSES        2 /* the levels that only pause */
+#define PAUSE_NS      (3 * SECOND_NS)
+#define BACKOFF_NS    (60 * SECOND_NS)
+#define DOUBLINGS_MAX 10
+
+#define GAP_MAX_NS    (10 * SECOND_NS) /* between the changes of a series */
+#define SERIES_MAX_NS (30 * SECOND_NS)
+
+/* How long the file must be quiet before it causes a reload. */
+static int64_t quiet_ns(const struct echoes *e)
 {
-    const bool is_echo =
-        reload->began_ns != 0 && (reload->ended_ns < reload->began_ns ||
-                                  now_ns - reload->ended_ns <= ECHO_NS);
-    if (e->count == ECHOES_MAX) {
+    if (e->level <= PAUSES) {
+        return e->level * (PAUSE_NS + e->delay_ns);
+    }
+    const unsigned doublings = e->level - PAUSES - 1;
+    return BACKOFF_NS << (doublings < DOUBLINGS_MAX ? doublings
+                                                    : DOUBLINGS_MAX);
+}
+
+static void note_echo(struct echoes *e, const struct last_reload *reload,
+                      int64_t made_ns)
+{
+    const bool is_during =
+        reload->ended_ns < reload->began_ns || made_ns <= reload->ended_ns;
+    if (e->weight < WEIGHT_MAX) {
+        e->weight += is_during               ? WEIGHT_DURING
+                     : reload->has_restarted ? WEIGHT_AFTER_RESTART
+                                             : WEIGHT_AFTER_RELOAD;
+    }
+    e->level += e->weight >= WEIGHT_MAX;
+    e->reload_ns = reload->began_ns;
+    e->echo_ns = made_ns;
+    if (made_ns - reload->began_ns > e->delay_ns) {
+        e->delay_ns = made_ns - reload->began_ns;
+    }
+}
+
+static void note_local(struct echoes *e, const struct last_reload *reload,
+                       int64_t made_ns)
+{
+    const bool is_running = reload->ended_ns < reload->began_ns;
+    const bool follows_reload =
+        reload->began_ns != 0 &&
+        (is_running || made_ns - reload->ended_ns <= ECHO_NS);
+    if (follows_reload && e->reload_ns != reload->began_ns) {
+        note_echo(e, reload, made_ns);
         return;
     }
-    if (is_first) {
-        e->count = is_echo ? e->count + 1 : 0;
-        e->first_ns = now_ns;
-    } else if (!is_echo && e->count > FIRST_PAUSE) {
-        e->count = FIRST_PAUSE; /* no reload has caused this change */
+    /* A service may write at its stop, and again at its start. */
+    const bool is_same_echo =
+        follows_reload &&
+        (is_running || made_ns - reload->ended_ns <= SECOND_NS / 2 ||
+         made_ns - e->echo_ns <= SECOND_NS / 2);
+    if (!is_same_echo && e->level <= PAUSES) {
+        e->weight = e->level = 0; /* no reload has caused this change */
+        e->delay_ns = 0;
     }
-    const int64_t gap_ns = now_ns - e->last_ns;
-    if (e->last_ns == 0 || gap_ns >= GAP_MAX_NS) {
-        e->series_ns = now_ns;
+}
+
+void echoes_note(struct echoes *e, const struct last_reload *reload,
+                 struct echoed_change change)
+{
+    const int64_t gap_ns = change.seen_ns - e->last_ns;
+    const bool is_other_program =
+        change.program != 0 && e->program != 0 && change.program != e->program;
+    const bool has_faded = gap_ns > quiet_ns(e) + BACKOFF_NS;
+    if (is_other_program || has_faded || e->last_ns == 0) {
+        *e = (struct echoes){.series_ns = change.seen_ns};
+    } else if (gap_ns >= GAP_MAX_NS) {
+        e->series_ns = change.seen_ns;
         e->gap_ns = 0;
     } else if (gap_ns > e->gap_ns) {
         e->gap_ns = gap_ns;
     }
-    e->last_ns = now_ns;
+    e->program = change.program != 0 ? change.program : e->program;
+    e->last_ns = change.seen_ns;
+    if (change.is_local) {
+        note_local(e, reload, change.made_ns);
+    }
 }
 
-enum file_hold echoes_hold(const struct echoes *e,
-                           const struct last_reload *reload, int64_t now_ns)
+enum file_hold echoes_hold(const struct echoes *e, int64_t now_ns)
 {
-    int64_t quiet_ns = 0;
-    if (e->count == ECHOES_MAX) {
-        return HOLD_FINAL;
+    const int64_t since_ns = now_ns - e->last_ns;
+    const bool is_restless = e->last_ns - e->series_ns >= SERIES_MAX_NS &&
+                             since_ns < e->gap_ns + PAUSE_NS;
+    if (since_ns < quiet_ns(e) && e->level > PAUSES) {
+        return HOLD_ECHO;
     }
-    if (e->count == FIRST_PAUSE) {
-        quiet_ns = PAUSE_NS;
-    } else if (e->count == SECOND_PAUSE) {
-        /* Longer than the interval of any regular edits that look like echoes.
-         */
-        const int64_t reload_ns = reload->ended_ns - reload->began_ns;
-        quiet_ns = 2 * PAUSE_NS + (reload_ns > 0 ? reload_ns : 0);
-    }
-    if (e->last_ns - e->series_ns >= SERIES_MAX_NS &&
-        now_ns - e->last_ns < e->gap_ns + PAUSE_NS) {
+    if (is_restless) {
         return HOLD_LONG;
     }
-    if (now_ns - e->last_ns >= quiet_ns) {
-        return HOLD_NONE;
-    }
-    return e->last_ns - e->first_ns < BRIEF_NS ? HOLD_BRIEF : HOLD_LONG;
-}
-
-bool echoes_have_faded(const struct echoes *e, int64_t now_ns)
-{
-    return e->count < ECHOES_MAX && now_ns - e->last_ns > FADING_TIME_NS;
+    return since_ns < quiet_ns(e) ? HOLD_BRIEF : HOLD_NONE;
 }

@@ -130,6 +130,14 @@ static void put_flags(const struct share_settings *s, struct buf *to)
     buf_puts(to, strcmp(s->owners, "numbers") == 0 ? " --owners numbers" : "");
 }
 
+void existing_print_flags(const struct share_settings *s)
+{
+    scoped_buf flags = {0};
+    put_flags(s, &flags);
+    (void)printf("Its flags are now:%s\n",
+                 flags.size > 0 ? buf_text(&flags) : " none");
+}
+
 void existing_list(void)
 {
     scoped_arena arena = {0};
@@ -161,18 +169,20 @@ static bool systemctl(const char *verb, const char *unit, int error)
                .error = error}) == 0;
 }
 
-/* The stop comes first, because it needs the settings. */
+/* An automatic restart of the service would start an enabled share again, and
+ * the stop needs the settings. */
 bool existing_remove(const char *name)
 {
     scoped_buf share = {0}, reload = {0};
     buf_printf(&share, PREFIX "%s" SUFFIX, name);
     buf_printf(&reload, "keelfs-reload@%s" SUFFIX, name);
-    if (!systemctl("stop", buf_text(&share), 0)) {
+    if (!systemctl("disable", buf_text(&share), 0) ||
+        !systemctl("stop", buf_text(&share), 0)) {
         return false;
     }
     (void)systemctl("reset-failed", buf_text(&share), CHILD_NULL);
     (void)systemctl("reset-failed", buf_text(&reload), CHILD_NULL);
     share_drop_in_write(name, BYTES_NONE);
     daemons_unorder(name);
-    return systemctl("disable", buf_text(&share), 0); /* it reloads systemd */
+    return systemctl("daemon-reload", NULL, 0);
 }

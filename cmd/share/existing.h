@@ -13,6 +13,7 @@ const char *existing_find(struct arena *arena, const char *name,
 const char *existing_overlap(struct arena *arena,
                              const struct share_settings *s);
 void existing_list(void);
+void existing_print_flags(const struct share_settings *s);
 /* Stops and disables the share, and removes what `keelfs share` has written. */
 bool existing_remove(const char *name);
 

@@ -6,15 +6,18 @@
 #include <fnmatch.h>
 #include <stdlib.h>
 #include <sys/xattr.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "cmd/common/job.h"
 #include "lib/base/safe_path.h"
 #include "lib/base/text.h"
+#include "lib/base/time_units.h"
 #include "lib/pki/records.h"
 
-#define DEPTH_MAX 100
-#define READING   (O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC)
+#define DEPTH_MAX     100
+#define CLOCK_TRUST_S 60 /* an older ctime may come from a wrong clock */
+#define READING       (O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC)
 
 void inventory_fini(struct inventory *inv)
 {
@@ -52,6 +55,7 @@ struct share_file *inventory_get(struct inventory *inv, const char *path)
     struct share_file *f = xcalloc(1, sizeof *f + strlen(path) + 1);
     memcpy(f->path, path, strlen(path) + 1);
     f->node.key = bytes_of(f->path);
+    f->echoes = &f->own_echoes;
     f->contents = CONTENTS_READ; /* as those of a missing file are */
     (void)omap_insert(&inv->files, &f->node);
     return f;
@@ -59,27 +63,56 @@ struct share_file *inventory_get(struct inventory *inv, const char *path)
 
 /* --- reading a file --- */
 
-static enum file_writer writer_of(int fd)
+/* A file as a scan has found it. */
+struct reading {
+    struct stat stat;
+    enum file_contents contents;
+    uint8_t hash[SHA256_SIZE];
+    int64_t revision;
+    enum file_writer writer;
+    struct echoed_change change;
+};
+
+static uint64_t finish(struct sha256 *hash)
 {
-    char author[1024] = "";
+    uint8_t all[SHA256_SIZE];
+    uint64_t number = 0;
+    sha256_end(hash, all);
+    for (size_t i = 0; i < sizeof number; i++) {
+        number = number << 8 | all[i];
+    }
+    return number;
+}
+
+/* docs/guides/AUTHORS.md has the fields. */
+static void read_author(int fd, struct reading *ret)
+{
+    char author[1024] = "", host[HOST_NAME_MAX + 1] = "";
+    scoped_buf own_host = {0};
+    struct sha256 hash;
     (void)fgetxattr(fd, "user.keelfs.author", author, sizeof author - 1);
     const char *program = strstr(author, " program=");
-    if (program == NULL) {
-        return WRITER_OTHER;
+    const char *login = strstr(author, " login=");
+    if (program != NULL &&
+        fnmatch(" program=keelfs?( person=*)", program, FNM_EXTMATCH) == 0) {
+        ret->writer = WRITER_CLIENT;
+    } else if (program == NULL || fnmatch("@( program=?(\")keelfs*|* person=*)",
+                                          program, FNM_EXTMATCH) == 0) {
+        ret->writer = WRITER_OTHER;
+    } else {
+        (void)gethostname(host, sizeof host - 1);
+        buf_printf(&own_host, " host=%s ", host);
+        sha256_init(&hash);
+        sha256_add(&hash, bytes_of(login != NULL ? login : program));
+        ret->change.program = finish(&hash);
+        ret->change.is_local = strstr(author, buf_text(&own_host)) != NULL;
     }
-    if (fnmatch(" program=keelfs?( person=*)", program, FNM_EXTMATCH) == 0) {
-        return WRITER_CLIENT;
-    }
-    return fnmatch("@( program=?(\")keelfs*|* person=*)", program,
-                   FNM_EXTMATCH) == 0
-               ? WRITER_OTHER
-               : WRITER_PROGRAM;
 }
 
 /* Returns 0 or an errno. The revision is read last, so that it is never older
  * than the contents. */
 static int read_regular(int at, const char *name, struct sha256 *hash,
-                        struct share_file *ret)
+                        struct reading *ret)
 {
     static uint8_t part[1 << 16];
     char revision[24] = "";
@@ -97,13 +130,13 @@ static int read_regular(int at, const char *name, struct sha256 *hash,
                       errno == ENODATA || errno == EOPNOTSUPP);
     const int error = is_read ? 0 : errno;
     ret->revision = strtoll(revision, NULL, 10);
-    ret->writer = writer_of(fd);
+    read_author(fd, ret);
     (void)close(fd);
     return error;
 }
 
 /* Fills in *ret, which has the file's stat. Returns 0 or an errno. */
-static int read_contents(int at, const char *name, struct share_file *ret)
+static int read_contents(int at, const char *name, struct reading *ret)
 {
     struct sha256 hash;
     int error = 0;
@@ -145,7 +178,7 @@ static bool has_same_contents(const struct stat *a, const struct stat *b)
 }
 
 static enum file_change compare(const struct share_file *old,
-                                const struct share_file *now)
+                                const struct reading *now)
 {
     const bool has_hashes =
         old->contents != CONTENTS_UNREAD && now->contents != CONTENTS_UNREAD;
@@ -161,15 +194,36 @@ static enum file_change compare(const struct share_file *old,
     return is_touched ? FILE_TOUCHED : FILE_UNCHANGED;
 }
 
+/* A local change has its time from this machine's clock. */
+static void note_echo(struct inventory *inv, struct share_file *f,
+                      const struct reading *now)
+{
+    const bool is_modified = f->stat.st_mode != 0 && now->stat.st_mode != 0;
+    struct echoes *echoes = is_modified ? &f->own_echoes : &inv->name_echoes;
+    struct echoed_change change = now->change;
+    struct timespec today = {0};
+    if (now->writer != WRITER_PROGRAM) {
+        f->own_echoes = (struct echoes){0};
+        f->echoes = &f->own_echoes;
+        return;
+    }
+    (void)clock_gettime(CLOCK_REALTIME, &today);
+    change.made_ns = change.seen_ns = job_now_ns();
+    const time_t made_s = now->stat.st_ctim.tv_sec;
+    if (made_s <= today.tv_sec && made_s >= today.tv_sec - CLOCK_TRUST_S) {
+        change.made_ns -= (today.tv_sec - made_s) * SECOND_NS + today.tv_nsec -
+                          now->stat.st_ctim.tv_nsec;
+    }
+    echoes_note(echoes, &inv->reload, change);
+    f->echoes = echoes;
+}
+
 static void update(struct inventory *inv, struct share_file *f,
-                   const struct share_file *now)
+                   const struct reading *now)
 {
     const enum file_change change = compare(f, now);
-    if (change != FILE_UNCHANGED && now->writer != WRITER_PROGRAM) {
-        f->echoes = (struct echoes){0};
-    } else if (change != FILE_UNCHANGED) {
-        echoes_note(&f->echoes, &inv->reload, f->change == FILE_UNCHANGED,
-                    job_now_ns());
+    if (change != FILE_UNCHANGED) {
+        note_echo(inv, f, now);
     }
     f->change = change > f->change ? change : f->change;
     f->stat = now->stat;
@@ -229,12 +283,14 @@ static int scan_directory(struct scan *s, int at, const char *name, int level)
 /* NOLINTNEXTLINE(misc-no-recursion): DEPTH_MAX limits it */
 static int scan_file(struct scan *s, int at, const char *name, int level)
 {
-    struct share_file now = {0};
+    struct reading now = {0};
     if (fstatat(at, name, &now.stat, AT_SYMLINK_NOFOLLOW) != 0) {
         return errno == EACCES && level > 0 ? 0 : errno;
     }
     struct share_file *f = inventory_get(s->inventory, buf_text(&s->path));
-    const bool is_cached = f->contents == CONTENTS_READ &&
+    const bool hurries =
+        s->inventory->on_file != NULL && s->inventory->on_file(s->inventory);
+    const bool is_cached = (f->contents == CONTENTS_READ || hurries) &&
                            f->event == EVENT_NONE &&
                            has_same_access(&f->stat, &now.stat) &&
                            has_same_contents(&f->stat, &now.stat);
@@ -252,10 +308,10 @@ static int scan_file(struct scan *s, int at, const char *name, int level)
                : 0;
 }
 
-/* A removed file stays in the inventory while its record matters. */
+/* A removed file stays in the inventory until the service has seen it go. */
 static void note_removals(struct inventory *inv)
 {
-    const struct share_file missing = {.contents = CONTENTS_READ};
+    const struct reading missing = {.contents = CONTENTS_READ};
     struct omap_node *next = omap_first(&inv->files);
     while (next != NULL) {
         struct share_file *f = container_of(next, struct share_file, node);
@@ -264,9 +320,7 @@ static void note_removals(struct inventory *inv)
             continue;
         }
         update(inv, f, &missing);
-        if (f->change == FILE_UNCHANGED &&
-            (f->echoes.last_ns == 0 ||
-             echoes_have_faded(&f->echoes, job_now_ns()))) {
+        if (f->change == FILE_UNCHANGED) {
             omap_remove(&inv->files, &f->node);
             free(f);
         }
@@ -302,35 +356,22 @@ void inventory_distrust(struct inventory *inv)
     }
 }
 
-static enum file_hold hold_of(const struct inventory *inv,
-                              const struct share_file *f)
+static enum file_hold hold_of(const struct share_file *f)
 {
-    return f->change != FILE_UNCHANGED
-               ? echoes_hold(&f->echoes, &inv->reload, job_now_ns())
-               : HOLD_NONE;
+    return f->change != FILE_UNCHANGED ? echoes_hold(f->echoes, job_now_ns())
+                                       : HOLD_NONE;
 }
 
 void inventory_accept(struct inventory *inv)
 {
     inventory_each (f, inv) {
-        if (hold_of(inv, f) < HOLD_LONG) {
+        if (hold_of(f) < HOLD_LONG) {
             f->change = FILE_UNCHANGED;
         }
     }
 }
 
 /* --- summarizing --- */
-
-static uint64_t finish(struct sha256 *hash)
-{
-    uint8_t all[SHA256_SIZE];
-    uint64_t number = 0;
-    sha256_end(hash, all);
-    for (size_t i = 0; i < sizeof number; i++) {
-        number = number << 8 | all[i];
-    }
-    return number;
-}
 
 static void add_to_hashes(const struct share_file *f, struct sha256 *names,
                           struct sha256 *digest)
@@ -341,6 +382,9 @@ static void add_to_hashes(const struct share_file *f, struct sha256 *names,
     sha256_add(names, path);
     if (S_ISLNK(f->stat.st_mode)) { /* a link does not show its revision */
         sha256_add(names, hash);
+    } else if (S_ISDIR(f->stat.st_mode)) { /* nor does a directory */
+        const uint8_t mode[] = {(uint8_t)(access[0] >> 8), (uint8_t)access[0]};
+        sha256_add(names, (struct bytes){mode, sizeof mode});
     }
     sha256_add(digest, path);
     sha256_add(digest, hash);
@@ -360,7 +404,7 @@ struct inventory_summary inventory_summarize(const struct inventory *inv)
     sha256_init(&names);
     sha256_init(&digest);
     inventory_each (f, inv) {
-        const enum file_hold hold = hold_of(inv, f);
+        const enum file_hold hold = hold_of(f);
         if (hold == HOLD_NONE) {
             all.change = f->change > all.change ? f->change : all.change;
             raise_to(&all.version.revision, f->revision);
@@ -368,7 +412,7 @@ struct inventory_summary inventory_summarize(const struct inventory *inv)
             all.hold = hold;
             all.held_file = f->path;
         }
-        if (hold == HOLD_NONE || hold == HOLD_FINAL) {
+        if (hold == HOLD_NONE || hold == HOLD_ECHO) {
             raise_to(&all.settled_revision, f->revision);
         }
         raise_to(&all.last_revision, f->revision);

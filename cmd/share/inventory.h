@@ -47,7 +47,9 @@ struct share_file {
     enum file_writer writer;
     enum file_event event;
     enum file_change change;
-    struct echoes echoes;
+    /* Its own record, or the inventory's if it was just created or removed. */
+    const struct echoes *echoes;
+    struct echoes own_echoes;
     uint64_t scan; /* the last one that has found it */
     char path[];   /* below the top directory, whose own path is "" */
 };
@@ -60,9 +62,13 @@ struct inventory {
      */
     int (*on_directory)(void *arg, int fd, const char *path);
     void *arg;
+    /* If set, is called for each file. If it returns true, the scan is in a
+     * hurry, and does not read a file only to learn its hash. */
+    bool (*on_file)(struct inventory *inv);
     struct last_reload reload;
 
-    struct omap files; /* of share_file, by path */
+    struct omap files;         /* of share_file, by path */
+    struct echoes name_echoes; /* a service may leave a new file each time */
     uint64_t scans;
 };
 
@@ -91,7 +97,7 @@ void inventory_accept(struct inventory *inv);
 /* Names a state of the files in the same way on every machine. Unlike a hash of
  * their contents, it reveals nothing about private files. */
 struct share_version {
-    uint64_t names;    /* a hash of the paths, and of the links' targets */
+    uint64_t names; /* a hash of paths, link targets and directories' modes */
     uint64_t patterns; /* a hash of the ignored patterns */
     int64_t revision;  /* of the newest file */
 };
@@ -102,7 +108,7 @@ struct inventory_summary {
     enum file_hold hold;
     const char *held_file;
     struct share_version version; /* of the files that are not held */
-    /* These also count the files that are held for good, or all files. */
+    /* These also count the files with HOLD_ECHO, or all files. */
     int64_t settled_revision, last_revision;
     uint64_t digest; /* of all contents, modes and owners */
     /* Whether a standby's mirror may have written every file. */

@@ -1,13 +1,19 @@
 #include "cmd/share/local_files.h"
 
+#include <fcntl.h>
 #include <glob.h>
+#include <linux/mount.h>
 #include <stdio.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "cmd/ctl/message.h"
 #include "cmd/share/inventory.h"
+#include "cmd/share/owners.h"
 #include "lib/base/file.h"
+#include "lib/base/mount_table.h"
 #include "lib/base/quote.h"
+#include "lib/base/safe_path.h"
 #include "lib/base/text.h"
 #include "lib/pki/fields.h"
 
@@ -62,6 +68,26 @@ size_t local_files_compare(const struct share_settings *s)
     inventory_fini(&local);
     inventory_fini(&shared);
     return count;
+}
+
+/* A copy of the parent's mount lacks the mounts on it, such as a binding. */
+void local_files_record_owners(const char *directory, struct buf *record)
+{
+    char point[PATH_MAX], root[PATH_MAX], path[PATH_MAX];
+    if (!mount_table_find_path(directory, point, root)) {
+        owners_record_local(directory, record);
+        return;
+    }
+    const char *name = safe_path_last(directory);
+    (void)snprintf(path, sizeof path, "%.*s", (int)(name - directory),
+                   directory);
+    const int parent = (int)syscall(SYS_open_tree, AT_FDCWD, path,
+                                    OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC);
+    if (parent >= 0) {
+        (void)snprintf(path, sizeof path, "/proc/self/fd/%d/%s", parent, name);
+        owners_record_local(path, record);
+        (void)close(parent);
+    }
 }
 
 static bool process_uses(const char *directory, struct bytes pid)

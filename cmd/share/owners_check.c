@@ -17,6 +17,8 @@
 #include "lib/base/quote.h"
 #include "lib/base/text.h"
 
+/* Distributions give lower IDs to the same account on every machine. */
+#define FIXED_IDS_END      100
 #define RECORDED_FILES_MAX 20000
 #define RECORD_SIZE_MAX    ((size_t)1 << 20)
 
@@ -277,7 +279,8 @@ static void check_private(struct check *c, const struct owned_file *f,
      * was somebody's decision. */
     const bool is_decided = !is_numeric && (is_known || id == 0);
     const bool is_stranger = is_numeric && local == NULL && !is_known &&
-                             c->local.count > 0 && may_store_by_name(id);
+                             c->local.count > 0 && may_store_by_name(id) &&
+                             id >= FIXED_IDS_END;
     if (has_no_account && (!is_known || has_changed)) {
         add_missing(c, f, kind);
     } else if (has_changed && !is_decided) {

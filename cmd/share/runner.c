@@ -57,54 +57,6 @@ void runner_publish(struct runner *s)
                       NULL);
 }
 
-/* --- the files --- */
-
-static void note_failed_scan(struct runner *s, const struct fault *why)
-{
-    const int error = s->watcher.watch_error;
-    s->troubles++;
-    s->failing_ns = s->failing_ns != 0 ? s->failing_ns : job_now_ns();
-    watcher_schedule(&s->watcher, RETRY_NS);
-    if (error == ENOSPC) {
-        runner_notify(false,
-                      "Cannot watch %s: raise fs.inotify.max_user_watches",
-                      s->settings.directory);
-    } else if (job_now_ns() - s->failing_ns >= FAILING_NS) {
-        runner_notify(false, "Cannot watch its files: %s", why->text);
-    }
-}
-
-/* A directory whose source was removed looks empty, which is no change. */
-bool runner_scan(struct runner *s, enum scan_depth depth)
-{
-    struct fault why = {"the directory is not bound"};
-    watcher_begin_scan(&s->watcher);
-    const bool is_scanned =
-        binding_is_bound(&s->settings) &&
-        inventory_scan(&s->files, s->settings.directory, depth, &why) == ST_OK;
-    s->summary = inventory_summarize(&s->files);
-    if (!is_scanned) {
-        note_failed_scan(s, &why);
-    } else if (s->failing_ns != 0) {
-        s->failing_ns = 0;
-        runner_announce(s);
-    }
-    return is_scanned;
-}
-
-void runner_catch_up(struct runner *s)
-{
-    watcher_wait(&s->watcher, 0);
-    if (s->watcher.due_ns != 0) {
-        (void)runner_scan(s, SCAN_CONTENTS);
-    }
-}
-
-enum file_change runner_change(const struct runner *s)
-{
-    return s->forced > s->summary.change ? s->forced : s->summary.change;
-}
-
 /* --- the claim --- */
 
 static void write_claim(struct runner *s)
@@ -131,15 +83,78 @@ void runner_record(struct runner *s, enum outcome outcome)
     }
 }
 
+static void beat(struct runner *s)
+{
+    if (s->write_ns != 0 && job_now_ns() >= s->write_ns) {
+        write_claim(s);
+    }
+}
+
+/* --- the files --- */
+
+static void note_failed_scan(struct runner *s, const struct fault *why)
+{
+    const int error = s->watcher.watch_error;
+    s->troubles++;
+    s->failing_ns = s->failing_ns != 0 ? s->failing_ns : job_now_ns();
+    watcher_schedule(&s->watcher, RETRY_NS);
+    if (error == ENOSPC) {
+        runner_notify(false,
+                      "Cannot watch %s: raise fs.inotify.max_user_watches",
+                      s->settings.directory);
+    } else if (job_now_ns() - s->failing_ns >= FAILING_NS) {
+        runner_notify(false, "Cannot watch its files: %s", why->text);
+    }
+}
+
+/* Reading every file of a distant mount takes a while. A verdict needs all
+ * their revisions, but without trials a change need not wait for that. */
+static bool on_file(struct inventory *files)
+{
+    struct runner *s = container_of(files, struct runner, files);
+    beat(s);
+    return !s->settings.has_trial && watcher_has_events(&s->watcher);
+}
+
+/* A directory whose source was removed looks empty, which is no change. */
+bool runner_scan(struct runner *s, enum scan_depth depth)
+{
+    struct fault why = {"the directory is not bound"};
+    watcher_begin_scan(&s->watcher);
+    s->files.on_file = on_file;
+    const bool is_scanned =
+        binding_is_bound(&s->settings) &&
+        inventory_scan(&s->files, s->settings.directory, depth, &why) == ST_OK;
+    s->summary = inventory_summarize(&s->files);
+    if (!is_scanned) {
+        note_failed_scan(s, &why);
+    } else if (s->failing_ns != 0) {
+        s->failing_ns = 0;
+        runner_announce(s);
+    }
+    return is_scanned;
+}
+
+void runner_catch_up(struct runner *s)
+{
+    watcher_wait(&s->watcher, 0);
+    if (s->watcher.due_ns != 0) {
+        (void)runner_scan(s, SCAN_CONTENTS);
+    }
+}
+
+enum file_change runner_change(const struct runner *s)
+{
+    return s->forced > s->summary.change ? s->forced : s->summary.change;
+}
+
 void runner_wait(struct runner *s, int64_t until_ns)
 {
     const uint64_t top_events = s->watcher.top_events;
     do {
         const bool writes_first = s->write_ns != 0 && s->write_ns < until_ns;
         watcher_wait(&s->watcher, writes_first ? s->write_ns : until_ns);
-        if (s->write_ns != 0 && job_now_ns() >= s->write_ns) {
-            write_claim(s);
-        }
+        beat(s);
         if (watcher_is_due(&s->watcher)) {
             (void)runner_scan(s, SCAN_CONTENTS);
             return;

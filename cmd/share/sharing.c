@@ -151,21 +151,14 @@ static enum status await_source(struct sharing *g, struct fault *reterr)
     }
 }
 
-/* The local files show which accounts the service needs. */
-static void record_local_owners(struct sharing *g)
-{
-    buf_clear(&g->local_owners);
-    owners_record_local(g->runner.settings.directory, &g->local_owners);
-    (void)!file_write(g->runner.run_dir, SHARE_LOCAL_OWNERS, 0600,
-                      buf_bytes(&g->local_owners), NULL);
-}
-
 static enum status bind_anew(struct sharing *g, struct fault *reterr)
 {
     const struct share_settings *s = &g->runner.settings;
     enum status st = binding_unbind(s->directory, reterr);
     if (st == ST_OK && !g->has_started) {
-        record_local_owners(g);
+        /* The local files show which accounts the service needs. */
+        buf_clear(&g->local_owners);
+        owners_record_local(s->directory, &g->local_owners);
     }
     return st == ST_OK ? binding_bind(s, reterr) : st;
 }
@@ -343,12 +336,9 @@ static void open_runner(struct sharing *g, const char *name)
     s->run_dir = given != NULL ? given : arena_text(&g->arena, buf_bytes(&dir));
     s->settings = read_settings(&g->arena, name);
     share_split(s->settings.ignore, &s->files.ignore);
-    /* A restart of the unit keeps the record of the daemons that have ended. */
-    share_state_read("", name, SHARE_STATE, &s->state);
     fields_set(&s->state, "units", s->settings.units);
     fields_set(&s->state, "restart", s->settings.restarts ? "yes" : "");
     fields_set(&s->state, "owners", s->settings.owners);
-    fields_set(&s->state, "change", "");
     fields_set(&s->details, "ignore", s->settings.ignore);
     g->trial.runner = s;
     g->given_directory = s->settings.directory;

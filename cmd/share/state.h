@@ -27,8 +27,6 @@
  *   findings         the lines of owners_check() */
 #define SHARE_DETAILS "details"
 
-/* The result of owners_record_local(). */
-#define SHARE_LOCAL_OWNERS "local-owners"
 /* If this file exists at the start, the service does not need a reload. */
 #define SHARE_IS_LOADED "loaded"
 /* This file makes keelfs-reload@NAME.path start the reload. */

@@ -18,7 +18,9 @@ struct trial {
     bool is_ambiguous;
     uint64_t loaded_digest;
     uint64_t working_digest; /* of files with which the service has run */
+    uint64_t earlier_digest; /* likewise, before the last trial */
     uint64_t used_serial;    /* a later change needs a later verdict */
+    uint64_t verdict_events; /* one more than the watcher had at that verdict */
 
     /* The change that waits. `changed_ns` is 0 if there is none. */
     struct share_version version;

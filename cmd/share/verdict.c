@@ -4,8 +4,10 @@
 #include <inttypes.h>
 #include <linux/limits.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/xattr.h>
 
+#include "lib/base/mount_table.h"
 #include "lib/base/text.h"
 #include "lib/kv/trial.h"
 #include "lib/pki/records.h"
@@ -110,6 +112,22 @@ static int list(const char *directory, struct buf *names, uint64_t *ret)
     return 0;
 }
 
+int verdict_cluster(const char *directory, uint64_t *ret)
+{
+    char root[PATH_MAX] = "", text[32] = "";
+    struct stat top;
+    if (stat(directory, &top) != 0) {
+        return errno;
+    }
+    (void)mount_table_find_keelfs(top.st_dev, root);
+    if (getxattr(root, "user.keelfs.stale_since", NULL, 0) > 0) {
+        return ESTALE;
+    }
+    (void)getxattr(root, "user.keelfs.cluster_id", text, sizeof text - 1);
+    *ret = strtoull(text, NULL, 16);
+    return 0;
+}
+
 int verdict_read(const char *directory, struct verdict *ret)
 {
     char name[VALUE_SIZE], value[VALUE_SIZE] = "";
@@ -158,6 +176,16 @@ int verdict_claim(const char *directory, const struct verdict *v)
         }
     }
     return highest <= v->serial ? 0 : EEXIST;
+}
+
+void verdict_begin(const char *directory)
+{
+    struct verdict first = {.machine = "_"}, copied;
+    if (verdict_cluster(directory, &first.cluster) == 0 &&
+        verdict_read(directory, &copied) == 0) {
+        first.serial = copied.serial + 1;
+        (void)verdict_claim(directory, &first); /* stock etcd refuses it */
+    }
 }
 
 int verdict_replace(const char *directory, const struct verdict *v)

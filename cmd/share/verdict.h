@@ -44,7 +44,11 @@ void verdict_name(const char *machine, char ret[VERDICT_NAME_SIZE]);
 /* A malformed value counts as OUTCOME_NONE. */
 void verdict_parse(const char *text, struct verdict *ret);
 
+/* Finds the cluster's ID. ESTALE: the mount has lost the quorum. */
+int verdict_cluster(const char *directory, uint64_t *ret);
 int verdict_read(const char *directory, struct verdict *ret);
+/* Gives a new share an empty record, which shows that it is no standby's. */
+void verdict_begin(const char *directory);
 /* Creates the record. EEXIST: another machine has claimed the trial. */
 int verdict_claim(const char *directory, const struct verdict *v);
 /* ENODATA: another machine has taken the trial over. */

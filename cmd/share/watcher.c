@@ -92,6 +92,11 @@ bool watcher_is_due(const struct watcher *w)
     return w->due_ns != 0 && job_now_ns() >= w->due_ns;
 }
 
+bool watcher_has_events(const struct watcher *w)
+{
+    return poll(&(struct pollfd){.fd = w->fd, .events = POLLIN}, 1, 0) > 0;
+}
+
 static bool stat_below(const struct watcher *w, const char *path,
                        struct stat *ret)
 {

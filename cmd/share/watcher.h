@@ -28,5 +28,6 @@ void watcher_wait(struct watcher *w, int64_t until_ns);
 void watcher_schedule(struct watcher *w, int64_t pause_ns);
 void watcher_begin_scan(struct watcher *w);
 bool watcher_is_due(const struct watcher *w);
+bool watcher_has_events(const struct watcher *w);
 
 #endif

@@ -132,7 +132,7 @@ def a_private_file_of_another_account_is_reported(base):
         expect("/app/sub/key is private, and belongs to the user other here, but the local file belonged to svc" in found
                and "keelfs share app --owners names" in found, found)
         make(one.app + "/new\tkey\n\x1b", 0, 962, 0o640)
-        expect_equal(list(check(one, "numbers")), ["share_owner_unknown"], "the findings about a new key")
+        expect_equal(list(check(one, "numbers")), ["owner_unknown"], "the findings about a new key")
         call(two, "convert", two.app, "names")  # on the wrong machine
         expect("chown -h svc " in check(one, "names")["share_owner_differs"], "no remedy")
         os.chown(one.app + "/sub/key", 0, 961)

@@ -108,7 +108,7 @@ TABLE = [
     ("share@misnamed", SHARING, {**INACTIVE, "LoadState": "not-found"}, "idle", None),
     ("share@rejected", SHARING, {}, "failing", "share_held_back"),
     ("share@pending", SHARING, {}, "running", None),
-    ("share@busy", SHARING, {}, "running", "share_file_busy"),
+    ("share@busy", SHARING, {}, "running", "busy_file"),
     ("share@quitter", SHARING, ENDED, "failing", "shared_service_failed"),
     ("share@paused", SHARING, ENDED, "idle", None),
     ("share@named", SHARING, {}, "running", "share_owner_differs"),
@@ -163,7 +163,7 @@ def each_unit_is_listed_and_only_faults_are_warnings(_):
     expect_equal([p["code"] for p in warnings if "db@down" in p["text"]], ["shared_service_failed"] * 2, "masking and pair")
     for code, text, fix in (
             ("share_held_back", "on n7 the check has failed; a restart or reboot would load it", "undo '/cluster/my app'"),
-            ("share_file_busy", "the file my leases", "keelfs share busy --ignore '*.pid' --ignore 'my leases'")):
+            ("busy_file", "the file my leases", "keelfs share busy --ignore '*.pid' --ignore 'my leases'")):
         expect(any(p["code"] == code and text in p["text"] and fix in p["fix"] for p in warnings), "%s: %s" % (code, warnings))
     expect_equal([(s["unit"], s["state"]) for s in status["services"]], sorted(("keelfs-" + row[0], row[3]) for row in TABLE))
     expect("keelfs undo '/cluster/my app';" in m.run("status", status=1), "the fix lacks its directory")
