@@ -10,6 +10,8 @@ struct reload {
     struct arena arena;
     struct units before; /* the daemons before the last reload */
     struct buf watched;  /* those that must survive it, each with a NUL */
+    /* Until then, an exit without an error is put down to the reload. */
+    int64_t blamed_ns;
 };
 
 enum service_state {

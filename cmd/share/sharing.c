@@ -310,21 +310,48 @@ static void start_or_exit(struct sharing *g)
     g->has_started = true;
 }
 
+/* Whether `keelfs share` vouches that the service has these files. */
+static bool is_loaded(const struct runner *s)
+{
+    scoped_buf since = {0};
+    bool is_current =
+        file_read(s->run_dir, SHARE_IS_LOADED, &since, NULL) == ST_OK;
+    const time_t since_s = strtoll(buf_text(&since), NULL, 10);
+    (void)!file_delete(s->run_dir, SHARE_IS_LOADED, NULL);
+    inventory_each (f, &s->files) {
+        /* A verdict changes the ctime of the top directory. */
+        const time_t changed_s =
+            f->path[0] != '\0' ? f->stat.st_ctime : f->stat.st_mtime;
+        is_current &= since_s == 0 || changed_s < since_s;
+    }
+    return is_current;
+}
+
 /* Changes were not watched until now, so a running service is reloaded. So is
  * one whose failure other machines are waiting on. */
-static bool needs_reload(const struct runner *s)
+static enum file_change first_change(const struct sharing *g)
 {
     scoped_arena arena = {0};
-    char path[PATH_MAX], own[VERDICT_NAME_SIZE];
+    const struct runner *s = &g->runner;
+    char own[VERDICT_NAME_SIZE];
     struct verdict last;
-    if (unlink(path_join(s->run_dir, SHARE_IS_LOADED, path)) == 0) {
-        return false;
+    uint64_t cluster;
+    if (is_loaded(s)) {
+        return FILE_UNCHANGED;
+    }
+    if (any_daemon(&s->settings, "ActiveState", "active")) {
+        /* At a boot without a quorum, it cannot wait for a verdict. */
+        const bool is_alone =
+            g->is_early &&
+            verdict_cluster(s->settings.directory, &cluster) == ESTALE;
+        return is_alone ? FILE_TOUCHED : FILE_CHANGED;
     }
     verdict_name(machine_own_name(&arena), own);
-    return any_daemon(&s->settings, "ActiveState", "active") ||
-           (s->settings.has_trial &&
-            verdict_read(s->settings.directory, &last) == 0 &&
-            outcome_is_bad(last.outcome) && strcmp(last.machine, own) == 0);
+    const bool is_awaited = s->settings.has_trial &&
+                            verdict_read(s->settings.directory, &last) == 0 &&
+                            outcome_is_bad(last.outcome) &&
+                            strcmp(last.machine, own) == 0;
+    return is_awaited ? FILE_CHANGED : FILE_UNCHANGED;
 }
 
 static void open_runner(struct sharing *g, const char *name)
@@ -356,7 +383,7 @@ static _Noreturn void run(const char *name)
     open_runner(g, name);
     start_or_exit(g);
     inventory_accept(&s->files);
-    s->forced = needs_reload(s) ? FILE_CHANGED : FILE_UNCHANGED;
+    s->forced = first_change(g);
     fields_set(&s->state, "directory", s->settings.directory);
     if (!g->is_early) {
         order_stop(&s->settings);

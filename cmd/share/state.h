@@ -27,7 +27,8 @@
  *   findings         the lines of owners_check() */
 #define SHARE_DETAILS "details"
 
-/* If this file exists at the start, the service does not need a reload. */
+/* If this file exists at the start, the service needs no reload. If it holds a
+ * time in seconds, that is true only of files that are older. */
 #define SHARE_IS_LOADED "loaded"
 /* This file makes keelfs-reload@NAME.path start the reload. */
 #define SHARE_CHANGED "changed"
