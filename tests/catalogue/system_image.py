@@ -31,7 +31,7 @@ class Image:
         rig.need_root("the catalogue")
         rig.need_program("apt-get", "ip", "nsenter", "unshare", "patchelf")
         machines.cgroups()
-        if all(map(self.has, services)):
+        if (self.path / "base.done").exists() and all(map(self.has, services)):
             return  # without waiting for another process's build
         self.path.mkdir(parents=True, exist_ok=True)
         if subprocess.check_output(["stat", "-fc%T", self.path], text=True).strip() == "overlayfs":

@@ -1,0 +1,355 @@
+#!/usr/bin/env python3
+"""`keelfs share` and its trials under a real systemd, with the stand-in service of share_site.py. The machines need
+what tests/catalogue/README.md says."""
+
+import re
+
+from harness import release, rig, tap
+from harness.tap import expect, expect_equal, test
+from share_site import ENABLED, SERVICE, Site, all_run, cluster, expect_held_back, expect_unharmed, first_to_load, init, join
+
+in_the_soak = test(limit=600, soak="boots machines, and waits for trials")
+
+# After this many seconds, any machine would have claimed a trial that was left to it.
+TAKEOVER = 15
+# A reload would have followed a change within this many seconds.
+QUIET = 5
+GROUP = "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\nExecReload=/bin/true\n" + ENABLED
+PART = "[Unit]\nPartOf=app.service\nBefore=app.service\n" + SERVICE + "[Install]\nWantedBy=app.service\n"
+# What `keelfs share` can change.
+STATE = """find /etc/systemd /etc/app /cluster/etc/app -type f,l -printf '%p %l %s\\n' 2>/dev/null | sort
+cat /etc/systemd/system/keelfs-share@*/* 2>/dev/null; findmnt -no SOURCE /etc/app
+systemctl is-active app keelfs-share@app; true"""
+
+
+def counts(ms):
+    return [len(m.loads()) for m in ms]
+
+
+def expect_loads(ms, before, more, what):
+    wanted = [count + more for count in before]
+    tap.wait_until(lambda: all(now >= count for now, count in zip(counts(ms), wanted)), 60, "the reloads after " + what)
+    tap.settle(QUIET)
+    expect_equal(counts(ms), wanted, "the loads after " + what)
+
+
+# --- typos ---
+
+@test(limit=900)  # the first run downloads the machines' files
+def a_typo_stops_one_machine_and_an_undo_starts_it(_):
+    with cluster() as ms:
+        ms[1].edit("typo")
+        _, others = expect_held_back(ms, "typo")
+        others[0].follow(others[0].reports("share_held_back")["fix"], "keelfs undo")
+        for m in ms:
+            m.runs("local")
+            m.is_well()
+        expect_unharmed(others)
+        expect_equal(ms[0].must("ls -A /etc/app"), "conf", "the service's directory")
+
+
+@in_the_soak
+def failed_corrections_and_equal_rewrites_stop_no_second_machine(_):
+    with cluster() as ms:
+        ms[0].edit("typo1")
+        first, others = expect_held_back(ms, "typo1")
+        for m, value in zip((*others, first), ("typo2", "typo3", "typo4")):
+            m.edit(value)
+            expect_equal(expect_held_back(ms, value)[0].name, first.name, "the machine that tries " + value)
+        for rewrite in "echo typo4 >/etc/app/conf", "sed -i s/x/x/ /etc/app/conf", "touch /etc/app/conf":
+            others[0].say(rewrite)
+            tap.settle(TAKEOVER)
+            expect_held_back(ms, "typo4")
+        others[1].edit("good")
+        all_run(ms, "good")
+        expect_unharmed(others)
+
+
+@in_the_soak
+def a_typo_during_an_earlier_trial_stops_one_machine(_):
+    with cluster() as ms:
+        for typo, gate in ("typo1", "touch /run/gate"), ("typo2", "true"):  # during the reload, and just after it
+            for m in ms:
+                m.must(gate)
+            ms[0].edit("before-" + typo)
+            _, others = first_to_load(ms, "before-" + typo)
+            others[0].edit(typo)
+            for m in ms:
+                m.must("rm -f /run/gate")
+            expect_held_back(ms, typo)
+            ms[0].edit("after-" + typo)
+            all_run(ms, "after-" + typo)
+            for m in ms:
+                m.must("echo after-%s >/run/loads" % typo)
+
+
+@in_the_soak
+def a_daemon_that_exits_with_0_fails_its_trial(_):
+    with cluster() as ms:
+        ms[0].edit("quit")
+        first, others = expect_held_back(ms, "quit")
+        expect_equal(first.attempt("systemctl is-active app")[1], "inactive", "the state of a daemon that has not failed")
+        ms[2].edit("good")
+        all_run(ms, "good")
+        expect_unharmed(others)
+
+
+@test(limit=900)
+def a_drop_in_of_the_reload_unit_runs_everywhere_and_can_fail_the_trial(_):
+    with cluster() as ms:
+        for m in ms:
+            m.put("/etc/systemd/system/keelfs-reload@app.service.d/own.conf", "[Service]\n"
+                  "ExecStartPre=grep -v refused /etc/app/conf\nExecStartPost=cp /etc/app/conf /run/copy\n")
+            m.must("systemctl daemon-reload")
+        ms[0].edit("refused")
+        tap.wait_until(lambda: sum("share_held_back" in m.problems() for m in ms) >= 2, 60, "the warnings", pause=1)
+        expect_equal(sum(m.attempt("systemctl is-failed keelfs-reload@app")[0] == 0 for m in ms), 1, "the failed reloads")
+        ms[0].edit("good")
+        for m in ms:
+            m.eventually("grep -x good /run/copy")
+            m.is_well()
+            expect_equal(m.loads(), ["local", "good"], "the loads on " + m.name)
+
+
+# --- machines that cannot try a change ---
+
+@in_the_soak
+def another_machine_takes_over_from_a_dead_first_one(_):
+    with cluster() as ms:
+        for m in ms:
+            m.must("touch /run/gate")
+        ms[0].edit("good")
+        first, others = first_to_load(ms, "good")
+        tap.settle(TAKEOVER)
+        expect_equal([m.loads() for m in others], [["local"]] * 2, "the loads while the first machine lives")
+        first.close()
+        for m in others:
+            m.must("rm /run/gate")
+        all_run(others, "good")
+        first.boot()
+        first.runs("good")
+
+
+@in_the_soak
+def a_confined_machine_tries_changes_and_a_read_only_one_follows(_):
+    with Site(*[rig.keelfs()] * 3) as ms:
+        member, confined, reader = ms
+        init(member)
+        member.say("keelfs share app")
+        for m, access in (confined, "--prefix /etc/app/"), (reader, "--prefix /etc/app/ --read-only"):
+            join(m, member, "--mount-only " + access)
+            m.say("keelfs share app")
+        member.edit("one")
+        all_run(ms, "one")
+        member.say("systemctl stop app")
+        confined.edit("typo")
+        expect(expect_held_back([confined, reader], "typo")[0] is confined, "the read-only machine has gone first")
+        tap.settle(25)  # without a verdict, it would act alone after 20 s
+        expect_unharmed([reader])
+        confined.edit("two")
+        all_run([confined, reader], "two")
+        confined.say("systemctl stop app")
+        member.edit("three")
+        reader.runs("three")
+
+
+@in_the_soak
+def a_standby_follows_without_a_write(_):
+    with Site(*[rig.keelfs()] * 2) as ms:
+        primary, standby = ms
+        for m in ms:
+            init(m)
+        primary.say("keelfs share app && keelfs cert issue from /root/from --prefix / --read-only")
+        standby.say("keelfs cert issue to /root/to --prefix /")
+        for path in standby.must("ls /root/to/*").split():
+            primary.put(path, standby.run("cat " + path))
+        primary.say("systemd-run -q -u mirror keelfs make-mirror --standby --prefix / --endpoints https://%s:2379 "
+                    "--cacert /root/from/ca.crt --cert /root/from/client.crt --key /root/from/client.key "
+                    "--dest-cacert /root/to/ca.crt --dest-cert /root/to/client.crt --dest-key /root/to/client.key https://%s:2379"
+                    % (primary.address, standby.address))
+        standby.eventually("test -e /cluster/etc/app/conf")
+        standby.say("keelfs share app")
+        for value in "one", "two":  # the second finds a copy of the primary's verdict
+            primary.edit(value)
+            all_run(ms, value)
+        primary.say("echo later >/cluster/marker")
+        standby.eventually("grep later /cluster/marker")
+        primary.say("systemctl is-active mirror")
+        verdict = "python3 -c \"import os; d = '/etc/app'; print([os.getxattr(d, a) for a in os.listxattr(d) if 'trial' in a])\""
+        expect("good n1 " in primary.must(verdict), "the primary has no verdict")
+        expect_equal(standby.must(verdict), primary.must(verdict), "the standby's verdict")
+
+
+@in_the_soak
+def a_service_that_was_stopped_on_purpose_stays_stopped(_):
+    with cluster() as ms:
+        ms[0].edit("one")
+        stopped, others = first_to_load(ms, "one")  # it would also try the next change
+        all_run(ms, "one")
+        stopped.say("systemctl stop app")
+        stopped.edit("typo")
+        expect_held_back(others, "typo")
+        stopped.edit("two")
+        all_run(others, "two")
+        expect_equal((stopped.loads(), stopped.attempt("systemctl is-active app")[1]), (["local", "one"], "inactive"))
+        stopped.is_well()
+        stopped.say("systemctl start app")
+        stopped.runs("two")
+
+
+@in_the_soak
+def only_the_leader_of_an_elected_service_loads_a_change(_):
+    with cluster(share="rm /etc/systemd/system/*.wants/app.service && systemctl stop app && rm /run/loads && "
+                       "keelfs share app --check '! grep typo conf' && systemctl -q enable --now keelfs-leader@app") as ms:
+        leader, others = first_to_load(ms, "local")
+        others[0].edit("one")
+        leader.runs("one")
+        others[0].edit("typo")
+        leader.reports("share_held_back")
+        expect_unharmed([leader])
+        others[1].edit("two")
+        leader.runs("two")
+        expect_equal([m.loads() for m in others], [[], []], "the loads of the standbys")
+        leader.say("systemctl stop keelfs-leader@app")
+        first_to_load(others, "two")
+
+
+@in_the_soak
+def a_machine_of_0_10_does_no_harm(_):
+    with Site(release.build("0.10.0"), rig.keelfs(), rig.keelfs()) as ms:
+        old, *new = ms
+        init(old)
+        old.say("systemctl -q enable --now keelfs-share@app")
+        for m in new:
+            join(m, old)
+            m.say("keelfs share app")
+        tap.settle(QUIET)
+        before = counts(ms)
+        old.edit("one")
+        expect_loads(ms, before, 1, "an edit and its trial")
+        new[0].edit("typo")
+        _, others = expect_held_back(new, "typo")
+        old.edit("two")
+        all_run(new, "two")
+        expect_unharmed(others)
+
+
+# --- what counts as a change ---
+
+@in_the_soak
+def touch_and_chmod_reload_and_viewing_does_not(_):
+    with cluster() as ms:
+        for command, more in (("vim -u NONE -i NONE -N -es -c 'set swapfile updatecount=1' -c 'e /etc/app/conf' -c preserve "
+                               "-c '!ls -A /etc/app >/run/seen' -c q; grep swp /run/seen", 0),
+                              ("vim -u NONE -i NONE -N -es -c 'set backup' -c wq /etc/app/conf", 0),
+                              ("echo local >/etc/app/conf", 0), ("touch /etc/app/conf", 1), ("chmod 600 /etc/app/conf", 1),
+                              ("chown daemon /etc/app/conf", 1),
+                              ("vim -u NONE -i NONE -N -es -c s/local/edited/ -c wq /etc/app/conf", 1)):
+            before = counts(ms)
+            ms[1].say(command)
+            expect_loads(ms, before, more, command)
+        all_run(ms, "edited")
+
+
+@in_the_soak
+def a_service_that_rewrites_its_file_is_reloaded_until_the_printed_ignore(_):
+    with cluster() as ms:
+        ms[0].edit("rewrite1")
+        all_run(ms, "rewrite1")
+        found = tap.wait_until(lambda: [p for m in ms if (p := m.problems().get("share_file_busy"))], 180, "a warning", pause=2)
+        expect("the file leases " in found[0]["text"], found[0]["text"])
+
+        def is_quiet():
+            before = counts(ms)
+            tap.settle(TAKEOVER)
+            return counts(ms) == before
+        tap.wait_until(is_quiet, 180, "the end of the reloads")
+        for m in ms:
+            m.follow(found[0]["fix"], "keelfs share")
+        tap.wait_until(is_quiet, 60, "the end of the reloads")
+        before = counts(ms)
+        ms[2].edit("rewrite2")
+        expect_loads(ms, before, 1, "an edit")
+        for m in ms:
+            m.is_well()
+
+
+# --- boots ---
+
+@in_the_soak
+def a_daemon_behind_a_group_starts_on_the_shared_files(_):
+    with cluster(2, share=None) as ms:
+        for m, share in zip(ms, ("keelfs share app", "systemctl -q enable --now keelfs-share@app")):
+            m.must("systemctl stop app")
+            m.put("/etc/systemd/system/app.service", GROUP)
+            m.put("/etc/systemd/system/app@.service", PART)
+            # The daemon would win the race against its share.
+            m.put("/etc/systemd/system/keelfs-share@.service.d/slow.conf", "[Service]\nExecStartPre=sleep 3\n")
+            m.say("systemctl -q enable app@main && systemctl start app && " + share)
+        for value in "one", "two":
+            ms[0].edit(value)
+            for m in ms:
+                m.runs(value, "app@main")
+        for m in ms:
+            m.reboot()
+            m.runs("two", "app@main")
+            expect_equal(set(m.loads()), {"two"}, "the loads after the boot of " + m.name)
+            m.say("! journalctl -b | grep -i 'ordering cycle'")
+
+
+# --- the command ---
+
+@test(limit=900)
+def the_command_can_fail_be_repeated_and_be_taken_back(_):
+    with Site(rig.keelfs()) as (m,):
+        def expect_refusal(command, pattern):
+            before = m.must(STATE)
+            m.refuses(command, pattern)
+            expect_equal(m.must(STATE), before, "the machine after " + command)
+
+        expect_refusal("/keelfs share app", "'keelfs init'")
+        init(m)
+        local = m.must(STATE)
+        expect_refusal("setpriv --reuid 65534 keelfs share app", "sudo")
+        expect_refusal("keelfs share ap", "no service or installed package called ap")
+        expect_refusal("keelfs share app --check false", "the check fails")
+        expect_refusal("keelfs share app --source /tmp/app", "not on a keelfs mount")
+        m.say("mkdir -p /cluster/etc/app && echo typo >/cluster/etc/app/conf")
+        expect_refusal("keelfs share app", "conf.*--yes")
+        expect_refusal("keelfs share app --yes --check '! grep typo conf'", "the check fails")
+        expect_equal(m.loads(), ["local"], "the loads")
+        expect_refusal("keelfs share app --yes", "does not run on the shared files")
+        m.runs("local")
+
+        m.say("echo shared >/cluster/etc/app/conf && keelfs share app --yes --ignore '*.log'")
+        m.runs("shared")
+        before = m.must(STATE), m.loads(), m.activity()
+        m.say("keelfs share app && keelfs share app.service --ignore '*.log'")
+        expect_equal((m.must(STATE), m.loads(), m.activity()), before, "the machine after the second run")
+        expect_refusal("keelfs share app --check false", "the check fails")
+        m.say(r"""keelfs share app --check 'printf "%s\n" "\"$PWD\"" >/run/checked' && rm /run/checked""")
+        listed = m.say("keelfs share")
+        expect(re.search(r"app +/etc/app +/cluster/etc/app +app.service +--check .*--ignore '\*.log'", listed), listed)
+        m.edit("edited")
+        m.runs("edited")
+        expect_equal(m.must("cat /run/checked"), '"/etc/app"', "the check's output")
+
+        for _ in range(2):
+            m.say("keelfs share --stop app")
+        expect_equal(m.must("cat /etc/app/conf /cluster/etc/app/conf && rm -r /cluster/etc/app"), "local\nedited")
+        expect_equal(m.must(STATE), local, "the machine after --stop")
+
+
+@in_the_soak
+def the_command_needs_a_working_mount(_):
+    with cluster(2, share=None) as (n1, n2):
+        before = n1.must("find /etc/systemd /etc/app | sort")
+        for m in n2, n1:  # no quorum, and then no mount
+            m.say("systemctl stop keelfs")
+            n1.eventually("! grep -x ok /cluster/.keelfs/health")
+            n1.refuses("keelfs share app", "does not work.*'keelfs status'")
+        expect_equal(n1.must("find /etc/systemd /etc/app | sort"), before)
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, lambda options: rig.NoNode())
