@@ -1,4 +1,4 @@
-/* Lists and kills the processes of a systemd service, without systemd. */
+/* Lists, freezes and kills the processes of a service, without systemd. */
 #ifndef CMD_ELECTION_CGROUP_H
 #define CMD_ELECTION_CGROUP_H
 
@@ -10,16 +10,22 @@
  * unit's property ControlGroup, which may be empty. */
 void cgroup_list(const char *group, struct buf *to);
 
-enum cgroup_spare {
-    SPARE_COMMAND, /* the given command and its descendants */
-    /* Also each command that has the environment of an ExecStop= or
-     * ExecStopPost=, for when systemd cannot be asked which one runs. */
-    SPARE_ANY_STOP_COMMAND
-};
-
-/* Sends SIGKILL to the listed processes, and returns whether it reached any.
+/* The next two remove commands and their descendants from a list. In this one,
  * `command` may be 0. */
-bool cgroup_kill(const struct buf *pids, pid_t command,
-                 enum cgroup_spare spare);
+void cgroup_spare_command(struct buf *pids, pid_t command);
+/* Recognizes stop commands when systemd cannot be asked which one runs, and
+ * returns whether it found any. `requested_ns` is the time of the request to
+ * stop, on CLOCK_BOOTTIME, or 0. */
+bool cgroup_spare_stop_commands(struct buf *pids, int64_t requested_ns);
+
+/* Sends SIGKILL to the listed processes, and returns whether it reached any. */
+bool cgroup_kill(const struct buf *pids);
+
+/* Moves the listed processes into a frozen cgroup below `group`, and returns
+ * whether all of them are there. SIGKILL still ends them, but SIGCONT does not
+ * wake them. This needs cgroup v2. systemd removes that cgroup with the
+ * service's. */
+bool cgroup_freeze(const char *group, const struct buf *pids);
+void cgroup_thaw(const char *group);
 
 #endif

@@ -43,7 +43,8 @@ static _Noreturn void watch(struct elected_unit *u, int caller_fd)
     /* systemd skips ExecStop= unless the stop is requested before the kill. The
      * term requests it at the deadline, but may hang. */
     const int64_t notice_ns = u->ttl_s * SECOND_NS / 40;
-    bool has_hurried = false, has_killed = false;
+    bool has_hurried = false;
+    enum unit_force used = UNIT_UNTOUCHED;
     sigset_t all;
     (void)sigfillset(&all);
     (void)pthread_sigmask(SIG_SETMASK, &all, NULL);
@@ -58,11 +59,8 @@ static _Noreturn void watch(struct elected_unit *u, int caller_fd)
         }
         if (left_ns <= 0) {
             unit_block(u); /* or else Restart= would start it again */
-            if (unit_kill(u, killer_delay_ns(u) * 2 / 3) && !has_killed) {
-                has_killed = true;
-                ctl_note("Killed %s, because the lock is about to expire",
-                         u->service);
-            }
+            unit_kill(u, killer_delay_ns(u) * 2 / 3,
+                      "the lock is about to expire", &used);
         }
         const int64_t next_ns = has_hurried ? left_ns : left_ns - notice_ns;
         const int wait_ms = left_ns <= 0 ? OVERDUE_MS

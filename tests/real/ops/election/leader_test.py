@@ -283,6 +283,60 @@ def exec_stop_runs_while_the_election_hangs(base):
 
 
 @test(limit=300, needs=NEEDS, soak="boots a machine")
+def exec_stop_runs_late_after_systemd_was_stuck(base):
+    """The service must not run again, although systemd sends it SIGTERM and SIGCONT."""
+    unit = "[Service]\nExecStart=bash /root/daemon %%p\nExecStop=sh -c '%s; touch /run/%%p.stopped'\n"
+    m = lone_machine(base, {"quick": unit % "true", "waiting": unit % "while test -e /proc/$MAINPID; do sleep 0.1; done"})
+    m.put("/root/daemon", "trap 'echo >>/run/$1.beats' TERM CONT\nwhile :; do echo >>/run/$1.beats; sleep 0.1; done\n")
+    say(m, "systemctl -q enable --now keelfs-leader@{quick,waiting}")
+    eventually(m, "ls /run/{quick,waiting}.beats")
+    server = main_pid(m, "keelfs")
+    with stuck_systemd(m):
+        say(m, "kill -STOP " + server)
+        eventually(m, "rm -f /run/*.beats; sleep 2; ! ls /run/*.beats")
+        say(m, "kill -CONT $(pgrep -f '^bash /root/daemon'); true")
+    eventually(m, "ls /run/{quick,waiting}.stopped && ! pgrep -f '^bash /root/daemon'", 20)
+    say(m, "! ls /run/*.beats && kill -CONT " + server)
+    eventually(m, "ls /run/{quick,waiting}.beats")
+
+
+@test(limit=300, needs=NEEDS, soak="boots a machine")
+def a_stop_command_without_an_environment_finishes_while_systemd_is_stuck(base):
+    """The service's SIGTERM leaves an orphan that also leads a new session, but must be killed."""
+    m = lone_machine(base, {"app": "[Service]\nExecStart=bash /root/daemon\nKillMode=process\n"
+                                   "ExecStopPost=env -i /bin/sh /root/clean\n"})
+    m.put("/root/daemon", "trap 'setsid -f sleep 2d; exit' TERM\nsleep 1d & wait\n")
+    m.put("/root/clean", "touch /run/began\nuntil test -e /run/go; do sleep 0.1 || exit; done\ntouch /run/ended\n")
+    m.put("/etc/keelfs/leader/app.env", "TTL=20\n")
+    say(m, "systemctl -q enable --now keelfs-leader@app")
+    eventually(m, "pgrep -fx 'sleep 1d'")
+    say(m, "kill -STOP " + main_pid(m, "keelfs"))
+    tap.wait_until(pathlib.Path("/proc/%s/root/run/began" % m.first).exists, 60, "the stop command", pause=0.01)
+    with stuck_systemd(m):
+        eventually(m, "! pgrep -fx 'sleep [12]d'")
+        say(m, "touch /run/go")
+        eventually(m, "ls /run/ended", 20)
+    say(m, "kill -CONT " + main_pid(m, "keelfs"))
+
+
+@test(limit=300, needs=NEEDS, soak="boots a machine")
+def a_stop_command_that_was_frozen_with_its_service_finishes(base):
+    """keelfs cannot recognize it, because it has no environment and began before keelfs requested the stop."""
+    m = lone_machine(base, {"app": "[Service]\nExecStart=sleep 1d\nExecStop=env -i /bin/sh /root/clean\n"})
+    m.put("/root/clean", "touch /run/began\nuntil test -e /run/go; do sleep 0.1 || exit; done\ntouch /run/ended\n")
+    say(m, "systemctl -q enable --now keelfs-leader@app")
+    eventually(m, "pgrep -fx 'sleep 1d'")
+    say(m, "systemctl stop --no-block app")
+    eventually(m, "ls /run/began")
+    server = main_pid(m, "keelfs")
+    with stuck_systemd(m):
+        say(m, "kill -STOP " + server)
+        eventually(m, "journalctl -o cat | grep -E '(Froze|Killed) app.service'")
+    say(m, "touch /run/go && kill -CONT " + server)
+    eventually(m, "ls /run/ended", 20)
+
+
+@test(limit=300, needs=NEEDS, soak="boots a machine")
 def a_refused_election_stops_nothing(base):
     m = lone_machine(base, {"app": "[Service]\nExecStart=sleep 1d\n"})
     for _ in range(2):  # the second time, the service has the guard of an earlier election
@@ -306,9 +360,13 @@ def a_unit_that_only_groups_others_is_refused(base):
         "db": "[Unit]\nWants=db@17-main.service\n[Service]\nType=oneshot\nRemainAfterExit=on\nExecStart=/bin/true\n",
         "db@": "[Unit]\nPartOf=db.service\nBefore=db.service\n[Service]\nExecStart=sleep 1d\n"})
     say(m, "systemctl start db && ! systemctl enable --now keelfs-leader@db")
-    eventually(m, "journalctl | grep 'enable keelfs-leader@db@17-main.service'")
-    say(m, "systemctl -q disable --now keelfs-leader@db && systemctl is-active db@17-main")
-    say(m, "systemctl -q enable --now keelfs-leader@db@17-main")
+    eventually(m, "journalctl | grep 'only groups other units'")
+    advice = re.search(r"only groups other units .*?: (.*)", m.run("journalctl -o cat"))[1]
+    say(m, "systemctl is-active db@17-main")
+    say(m, advice)
+    say(m, "! systemctl is-enabled keelfs-leader@db")
+    say(m, "systemctl show -P ActiveState keelfs-leader@db | grep -Ex 'inactive|failed'")
+    say(m, "systemctl is-enabled keelfs-leader@db@17-main && systemctl is-active keelfs-leader@db@17-main")
     eventually(m, "systemctl is-active db@17-main")
     say(m, "systemctl stop keelfs-leader@db@17-main && systemctl restart db && ! systemctl is-active db@17-main")
 
