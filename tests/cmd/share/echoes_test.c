@@ -23,13 +23,17 @@ static struct world new_world(int64_t reload_ns)
 
 static void change(struct world *w)
 {
-    echoes_note(&w->echoes, &w->reload, !w->is_changed, w->now_ns);
+    echoes_note(&w->echoes, &w->reload,
+                (struct echoed_change){.made_ns = w->now_ns,
+                                       .seen_ns = w->now_ns,
+                                       .program = 1,
+                                       .is_local = true});
     w->is_changed = true;
 }
 
 static enum file_hold hold(const struct world *w)
 {
-    return echoes_hold(&w->echoes, &w->reload, w->now_ns);
+    return echoes_hold(&w->echoes, w->now_ns);
 }
 
 static void pass(struct world *w, int64_t time_ns)
@@ -52,16 +56,18 @@ static void pass(struct world *w, int64_t time_ns)
 
 static const int64_t reload_times_ns[] = {TICK_NS, SECOND_NS, 8 * SECOND_NS};
 
-TEST(echoes, reloads_end_if_each_one_rewrites_the_file)
+TEST(echoes, reloads_become_rare_if_each_one_rewrites_the_file)
 {
     for (size_t i = 0; i < count_of(reload_times_ns); i++) {
         struct world w = new_world(reload_times_ns[i]);
         w.is_rewritten = true;
         change(&w);
         pass(&w, 3600 * SECOND_NS);
-        EXPECT(w.reloads <= 6);
-        EXPECT_INT(hold(&w), HOLD_FINAL);
-        EXPECT(!echoes_have_faded(&w.echoes, w.now_ns));
+        const int reloads = w.reloads;
+        EXPECT(reloads <= 12);
+        EXPECT_INT(hold(&w), HOLD_ECHO);
+        pass(&w, SECOND_NS * 24 * 3600);
+        EXPECT(w.reloads > reloads && w.reloads <= reloads + 6);
     }
 }
 
@@ -96,8 +102,6 @@ TEST(echoes, occasional_edits_never_wait)
         pass(&w, 12 * SECOND_NS);
         EXPECT_INT(w.reloads, i);
     }
-    EXPECT(!echoes_have_faded(&w.echoes, w.now_ns));
-    EXPECT(echoes_have_faded(&w.echoes, w.now_ns + 600 * SECOND_NS));
 }
 
 TEST(echoes, a_file_that_changes_every_few_seconds_waits_until_it_is_quiet)

@@ -7,20 +7,12 @@
 
 #include "cmd/share/settings.h"
 #include "lib/base/text.h"
-#include "lib/base/time_units.h"
 #include "tests/support/test.h"
 
 #define scoped_inventory                                                       \
     __attribute__((cleanup(inventory_fini))) struct inventory
 
 static const char *top;
-static int64_t now_ns = SECOND_NS;
-
-int64_t fake_job_now_ns(void) __asm__("__wrap_job_now_ns");
-int64_t fake_job_now_ns(void)
-{
-    return now_ns;
-}
 
 /* A local disk may give two quick writes the same times, so each gets its own.
  */
@@ -161,7 +153,6 @@ TEST(inventory, a_removal_is_a_change_and_is_then_forgotten)
     EXPECT_INT(scan(&inv), FILE_CHANGED);
     EXPECT_INT(rmdir("sub"), 0);
     EXPECT_INT(scan(&inv), FILE_CHANGED);
-    now_ns += 600 * SECOND_NS;
     EXPECT_INT(scan(&inv), FILE_UNCHANGED);
     EXPECT_INT(inv.files.count, 1);
 }

@@ -80,7 +80,8 @@ class Machine(ServiceMachine):
 
     def problems(self):
         found = json.loads(self.attempt("keelfs status -w json 2>/dev/null")[1])["problems"]
-        return {p["code"]: p for p in found if p["code"].startswith(("share", "reload")) and p["severity"] != "note"}
+        return {p["code"]: p for p in found if p["code"].startswith(("share", "reload", "busy")) and
+                p["severity"] != "note"}
 
     def reports(self, code, limit=LIMIT):
         return tap.wait_until(lambda: self.problems().get(code), limit, "%s on %s" % (code, self.name), pause=1)

@@ -256,7 +256,7 @@ def a_service_that_rewrites_its_file_is_reloaded_until_the_printed_ignore(_):
     with cluster() as ms:
         ms[0].edit("rewrite1")
         all_run(ms, "rewrite1")
-        found = tap.wait_until(lambda: [p for m in ms if (p := m.problems().get("share_file_busy"))], 180, "a warning", pause=2)
+        found = tap.wait_until(lambda: [p for m in ms if (p := m.problems().get("busy_file"))], 180, "a warning", pause=2)
         expect("the file leases " in found[0]["text"], found[0]["text"])
 
         def is_quiet():
