@@ -44,12 +44,11 @@ def leases_and_names_survive_a_power_cut(base):
         m.put("/etc/resolv.conf", "")
     for m, arguments in zip((n2, client), re.findall(r"keelfs( join .*)", say(n1, KEELFS + " init"))):
         say(m, KEELFS + arguments)
-    service, share, commands, configuration = recipe()
+    service, commands, configuration = recipe()
     for m in (n1, n2):
         say(m, "systemctl -q enable --now dnsmasq")  # as its package does
         m.put("/etc/systemd/system/dnsmasq.service.d/override.conf", service)
-        m.put("/etc/systemd/system/keelfs-share@dnsmasq.service.d/override.conf", share)
-        say(m, "systemctl daemon-reload\n" + commands)
+        say(m, "set -e; PATH=/usr/local/bin:$PATH; systemctl daemon-reload\n" + commands)
         eventually(n1, "ip address | grep -F 10.77.0.53")
     say(n2, "cat >/etc/dnsmasq.d/lan.conf <<END\n%sEND" % configuration)
     address = lease(client, "laptop")

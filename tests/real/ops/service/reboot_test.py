@@ -30,7 +30,7 @@ def debian():
     rig.need_root("making machines")
     return machines.debian(os.path.realpath(pathlib.Path(rig.keelfs()).parents[1] / "plain-reboot"),
                            platform.freedesktop_os_release()["VERSION_CODENAME"],
-                           "systemd-sysv,dbus,inotify-tools,jq,unattended-upgrades")
+                           "systemd-sysv,dbus,jq,unattended-upgrades")
 
 
 class Site:

@@ -18,6 +18,8 @@ tap.TESTS.clear()  # those of the imported files
 
 DAEMON = "[Service]\nExecStart=sleep 1d\n[Install]\nWantedBy=multi-user.target\n"
 STATUS = "{ %s status; true; }" % KEELFS
+OTHER_GROUP = "install -D -m 640 -g daemon /dev/null /etc/app/key && install -D -m 640 -g bin /dev/null /cluster/etc/app/key"
+WRONG_GROUP = "/etc/app/key .* group bin .* daemon"
 
 
 def commands(page: str, heading: str) -> str:
@@ -106,12 +108,13 @@ def status_accepts_a_masked_election_and_an_edited_template(base):
 @test(limit=300, needs=NEEDS, soak="boots a machine")
 def a_service_does_not_wait_for_the_comparison_of_owners(base):
     m = lone_machine(base, {"app": DAEMON})
-    m.put("/usr/local/bin/stat", '#!/bin/sh\nuntil test -e /run/go; do sleep 1; done\nexec /usr/bin/stat "$@"\n')
-    say(m, "install -D -m 640 -g 101 /dev/null /etc/app/key && install -D -m 640 -g 102 /dev/null /cluster/etc/app/key && "
-           "chmod +x /usr/local/bin/stat && systemctl -q enable keelfs-share@app && systemctl start --no-block app")
+    m.put("/etc/systemd/system/keelfs-share@app.service.d/log.conf", "[Service]\nStandardError=file:/run/pipe\n")
+    # The comparison cannot end, because its warning goes to a full pipe.
+    say(m, "mkfifo /run/pipe && systemd-run -q sh -c 'exec 3<>/run/pipe; yes | head -c 65536 >&3; touch /run/full; sleep 1d'")
+    eventually(m, "test -e /run/full")
+    say(m, OTHER_GROUP + " && systemctl -q enable keelfs-share@app && systemctl start --no-block app")
     eventually(m, "systemctl is-active app")
-    say(m, "touch /run/go")
-    await_warning(m, "^/etc/app/key .* 0:102 .* 0:101")
+    say(m, "timeout 60 grep -m 1 '%s' /run/pipe" % WRONG_GROUP)
 
 
 @test(limit=300, needs=NEEDS, soak="boots a machine")
@@ -119,9 +122,9 @@ def traps_are_warnings_in_the_journal(base):
     m = lone_machine(base, {"app": DAEMON})
     m.put("/etc/systemd/system/app.timer", TIMER % "2199-01-01\nRandomizedDelaySec=1h")
     m.put("/etc/keelfs/leader/app.env", "KIND=Daemon\n")
-    say(m, "install -D -m 640 -g 101 /dev/null /etc/app/key && install -D -m 640 -g 102 /dev/null /cluster/etc/app/key && "
-           "systemctl -q enable --now app.timer keelfs-share@app && systemctl -q enable --now keelfs-leader@app")
-    for text in "^/etc/app/key .* 0:102 .* 0:101", "^Warning: app.timer has a random delay", "KIND=daemon", "KIND is .Daemon":
+    say(m, OTHER_GROUP)
+    say(m, "systemctl -q enable --now app.timer keelfs-share@app && systemctl -q enable --now keelfs-leader@app")
+    for text in WRONG_GROUP, "^Warning: app.timer has a random delay", "KIND=daemon", "KIND is .Daemon":
         await_warning(m, text)
     eventually(m, "set -o pipefail; %s status | grep 'waits for its timer.*KIND=daemon'" % KEELFS)
     say(m, "systemctl start app")

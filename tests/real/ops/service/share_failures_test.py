@@ -43,21 +43,21 @@ def a_service_waits_until_its_directory_is_shared(base):
     rig.need_root("to boot a machine")
     m, = make_machines(base, "n1")
     install(m)
-    say(m, "mv /usr/bin/inotifywait /root/")
     m.put("/etc/systemd/system/app.service", APP)
-    m.put("/etc/app/conf", "local\n")
+    m.put("/etc/real/conf", "local\n")
+    say(m, "ln -s real /etc/app && chown -h nobody /etc/app")
     say(m, KEELFS + " init --tokens 0 >/dev/null && mkdir -p /cluster/etc/app && echo shared >/cluster/etc/app/conf")
 
-    tap.note("=== without inotifywait")
+    tap.note("=== DIRECTORY is another user's link")
     say(m, "systemctl -q enable app && ! systemctl -q enable --now %s && systemctl start --no-block app" % SHARE)
-    expect_waiting(m, "inotifywait is missing")
+    expect_waiting(m, "is not followed")
     say(m, "systemctl stop " + SHARE)
     expect_start(m, "local")
     say(m, "systemctl restart --no-block app")
-    expect_waiting(m, "inotifywait is missing")
+    expect_waiting(m, "is not followed")
     reboot(m)
-    expect_waiting(m, "inotifywait is missing")
-    say(m, "mv /root/inotifywait /usr/bin/")
+    expect_waiting(m, "is not followed")
+    say(m, "chown -h root /etc/app")
     expect_start(m, "shared")
     say(m, "echo changed >/cluster/etc/app/conf")
     eventually(m, "grep changed /run/reloaded")
@@ -89,16 +89,17 @@ def a_service_that_is_shared_under_an_alias_waits_too(base):
     share = "keelfs-share@alias"
     m.put("/etc/systemd/system/app.service", APP + "Alias=alias.service\n")
     m.put("/etc/app/conf", "local\n")
-    m.put("/opt/inotifywait", "#!/bin/sh\necho upper limit reached; exit 1\n")
-    say(m, KEELFS + " init --tokens 0 >/dev/null && chmod +x /opt/inotifywait && systemctl -q enable app " + share)
+    no_inotify = "\nSystemCallFilter=~inotify_init1:EMFILE"
+    say(m, KEELFS + " init --tokens 0 >/dev/null && systemctl -q enable app " + share)
     for settings, cause in (("DIRECTORY=", "DIRECTORY is empty"), ("DIRECTORY=/etc/app/conf", "correct DIRECTORY"),
                             ("DIRECTORY=/etc/typo", "/etc/typo does not exist"),
-                            ("DIRECTORY=/etc/app PATH=/opt:/usr/bin", "Cannot watch /etc/app: upper limit")):
+                            ("DIRECTORY=/etc/app" + no_inotify, "cannot watch /etc/app.*max_user_instances")):
         m.put("/etc/systemd/system/%s.service.d/override.conf" % share, "[Service]\nEnvironment=%s\n" % settings)
         say(m, "systemctl stop app %s && test ! -e /cluster/etc && systemctl daemon-reload" % share)
         say(m, "systemctl start --no-block app")
         expect_waiting(m, cause, share)
-    say(m, "echo shared >/cluster/etc/app/conf && rm /opt/inotifywait")
+    say(m, "echo shared >/cluster/etc/app/conf && sed -i /SystemCall/d /etc/systemd/system/{0}.service.d/* && "
+           "systemctl daemon-reload && systemctl restart {0}".format(share))
     expect_start(m, "shared")
 
 
@@ -119,7 +120,7 @@ def status_warns_while_the_last_reload_has_failed(base):
         say(m, "touch /run/broken && echo typo >/etc/app/conf")
         eventually(m, "systemctl is-failed keelfs-reload@app")
         say(m, KEELFS + " status; [ $? = 1 ]", "reload of the shared service app has failed")
-        if unit == service:  # corrected files do not start it
+        if unit == service:  # the reload alone does not start it
             say(m, "systemctl start keelfs-reload@app")
             say(m, KEELFS + " status; [ $? = 1 ]", "shared service app")
         say(m, "rm /run/broken && " + repair)

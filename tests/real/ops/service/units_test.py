@@ -424,8 +424,7 @@ def a_shared_configuration_reloads_and_boots_in_any_order(base):
 
     section("a mount-only machine with its own prefix")
     say(web, invitation(n1, " --mount-only --prefix /etc/nginx/") + " --mount-options cache_dir=/var/cache/keelfs")
-    web.put("/etc/systemd/system/keelfs-share@nginx.service.d/override.conf", "[Service]\nEnvironment=SOURCE=/cluster\n")
-    say(web, "systemctl -q enable --now keelfs-share@nginx")
+    say(web, "keelfs share nginx --check 'nginx -t' --yes", "Source:    /cluster\n")
     serves(web, "hello")
 
     section("a new subdirectory, a burst of saves, and a mistake")
@@ -438,8 +437,9 @@ def a_shared_configuration_reloads_and_boots_in_any_order(base):
     for m in ms:
         serves(m, "burst40")
     say(n1, "echo mistake >/etc/nginx/conf.d/hello.conf")
-    eventually(n2, "systemctl is-failed keelfs-reload@nginx.service")
-    serves(n2, "burst40")
+    for m in ms:
+        eventually(m, "keelfs status | grep 'is held back'")
+        serves(m, "burst40")
     set_page(n1, "repaired")
     for m in ms:
         serves(m, "repaired")

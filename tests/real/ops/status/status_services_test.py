@@ -138,9 +138,9 @@ def a_broken_share_is_a_warning_until_its_remedy_is_run(base):
             eventually(m, "test /etc/app/conf -ef /cluster/etc/app/conf")
             is_ok(m, share="running")
 
-    say(m, "mv /usr/bin/inotifywait /root/ && ! systemctl restart keelfs-share@app")
+    say(m, "echo SOURCE=/clustr >>/etc/default/keelfs && ! systemctl restart keelfs-share@app")
     fix = reports(m, "share_not_started", "keelfs-share@app")
-    say(m, "mv /root/inotifywait /usr/bin/")
+    say(m, "sed -i '$d' /etc/default/keelfs")
     follow(m, fix, "systemctl restart")
     is_ok(m, share="running")
 
