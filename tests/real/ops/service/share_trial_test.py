@@ -200,7 +200,7 @@ def a_service_that_was_stopped_on_purpose_stays_stopped(_):
 @in_the_soak
 def only_the_leader_of_an_elected_service_loads_a_change(_):
     with cluster(share="rm /etc/systemd/system/*.wants/app.service && systemctl stop app && rm /run/loads && "
-                       "keelfs share app --check '! grep typo conf' && systemctl -q enable --now keelfs-leader@app") as ms:
+                       "keelfs share app --check '! grep typo /etc/app/conf' && systemctl -q enable --now keelfs-leader@app") as ms:
         leader, others = first_to_load(ms, "local")
         others[0].edit("one")
         leader.runs("one")
@@ -316,7 +316,7 @@ def the_command_can_fail_be_repeated_and_be_taken_back(_):
         expect_refusal("keelfs share app --source /tmp/app", "not on a keelfs mount")
         m.say("mkdir -p /cluster/etc/app && echo typo >/cluster/etc/app/conf")
         expect_refusal("keelfs share app", "conf.*--yes")
-        expect_refusal("keelfs share app --yes --check '! grep typo conf'", "the check fails")
+        expect_refusal("keelfs share app --yes --check '! grep typo /etc/app/conf'", "the check fails")
         expect_equal(m.loads(), ["local"], "the loads")
         expect_refusal("keelfs share app --yes", "does not run on the shared files")
         m.runs("local")
@@ -327,7 +327,7 @@ def the_command_can_fail_be_repeated_and_be_taken_back(_):
         m.say("keelfs share app && keelfs share app.service --ignore '*.log'")
         expect_equal((m.must(STATE), m.loads(), m.activity()), before, "the machine after the second run")
         expect_refusal("keelfs share app --check false", "the check fails")
-        m.say(r"""keelfs share app --check 'printf "%s\n" "\"$PWD\"" >/run/checked' && rm /run/checked""")
+        m.say(r"""keelfs share app --check 'printf "%s\n" "\"$DIRECTORY\"" >/run/checked' && rm /run/checked""")
         listed = m.say("keelfs share")
         expect(re.search(r"app +/etc/app +/cluster/etc/app +app.service +--check .*--ignore '\*.log'", listed), listed)
         m.edit("edited")
