@@ -200,7 +200,8 @@ def a_service_that_was_stopped_on_purpose_stays_stopped(_):
 @in_the_soak
 def only_the_leader_of_an_elected_service_loads_a_change(_):
     with cluster(share="rm /etc/systemd/system/*.wants/app.service && systemctl stop app && rm /run/loads && "
-                       "keelfs share app --check '! grep typo /etc/app/conf' && systemctl -q enable --now keelfs-leader@app") as ms:
+                       "keelfs share app --check '! grep typo /etc/app/conf' && "
+                       "systemctl -q enable --now keelfs-leader@app") as ms:
         leader, others = first_to_load(ms, "local")
         others[0].edit("one")
         leader.runs("one")
