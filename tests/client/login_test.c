@@ -96,25 +96,95 @@ TEST(login, a_quick_check_restores_the_short_limit)
     end();
 }
 
-/* The kernel accepts connections for a member that hangs. No scouts replace the
- * last endpoint of a round, so a longer limit would delay the next round. */
-TEST(login, a_member_that_sends_nothing_gets_no_more_time)
+static void refuse(struct fake *f, struct grpc_call *c, struct bytes message)
+{
+    (void)f;
+    (void)message;
+    grpc_finish(c, GRPC_UNAVAILABLE, "etcdserver: no leader");
+}
+
+/* Otherwise a member that stalls after an outage would keep the client for the
+ * longest limit. */
+TEST(login, a_quick_failure_does_not_raise_the_limit)
+{
+    begin(3600 * 1000);
+    fake.on_login = refuse;
+    while (rig.downs < 4) {
+        rig_for_ms(&rig, 100);
+    }
+    fake.on_login = check_slowly;
+    rig_for_ms(&rig, 8000);
+    EXPECT_INT(logins, 2);
+    end();
+}
+
+/* Returns a socket like that of a member that hangs: the kernel accepts
+ * connections for it. */
+static int listen_silently(char address[32])
 {
     struct sockaddr_in at = {.sin_family = AF_INET,
                              .sin_addr = {htonl(INADDR_LOOPBACK)}};
     socklen_t size = sizeof at;
-    char address[32];
-    const char *endpoint = address;
-    const int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    const int fd =
+        socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
     EXPECT_INT(bind(fd, (struct sockaddr *)&at, size), 0);
     EXPECT_INT(listen(fd, 16), 0);
     EXPECT_INT(getsockname(fd, (struct sockaddr *)&at, &size), 0);
-    (void)snprintf(address, sizeof address, "127.0.0.1:%u", ntohs(at.sin_port));
+    (void)snprintf(address, 32, "127.0.0.1:%u", ntohs(at.sin_port));
+    return fd;
+}
+
+/* No scouts replace the last endpoint of a round, so a longer limit would delay
+ * the next round. */
+TEST(login, a_member_that_sends_nothing_gets_no_more_time)
+{
+    char address[32];
+    const char *endpoint = address;
+    const int fd = listen_silently(address);
     rig_begin(&rig);
     rig_connect(&rig, &endpoint, 1, &as_user);
     rig_for_ms(&rig, 20000);
     EXPECT(rig.downs >= 4);
     rig_disconnect(&rig);
     rig_end(&rig);
+    (void)close(fd);
+}
+
+TEST(login, a_member_that_ignores_the_timeout_is_left)
+{
+    static const uint8_t empty_settings[9] = {0, 0, 0, 4};
+    char address[32];
+    const char *endpoint = address;
+    const int fd = listen_silently(address);
+    int conn = -1;
+    rig_begin(&rig);
+    rig_connect(&rig, &endpoint, 1, &as_user);
+    for (int i = 0; i < 1000 && conn < 0; i++) {
+        rig_for_ms(&rig, 100);
+        conn = accept4(fd, NULL, NULL, SOCK_CLOEXEC);
+    }
+    EXPECT_INT(write(conn, empty_settings, sizeof empty_settings),
+               sizeof empty_settings);
+    rig_for_ms(&rig, 4000);
+    EXPECT(rig.downs >= 1);
+    rig_disconnect(&rig);
+    rig_end(&rig);
+    (void)close(conn);
+    (void)close(fd);
+}
+
+/* On a scout's connection, the settings were exchanged before the login. */
+TEST(login, a_member_that_a_scout_has_found_gets_more_time)
+{
+    char silent[32];
+    const int fd = listen_silently(silent);
+    const char *endpoints[] = {silent, fake.address, silent};
+    for (size_t first = 0; first < 2; first++) {
+        begin(3500);
+        rig_disconnect(&rig);
+        rig_connect(&rig, &endpoints[first], 2, &as_user);
+        wait_for_connection(1);
+        end();
+    }
     (void)close(fd);
 }
