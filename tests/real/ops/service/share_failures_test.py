@@ -117,7 +117,7 @@ def status_warns_while_the_last_reload_has_failed(base):
                          (reloads, "systemctl stop " + SHARE)):
         m.put("/etc/systemd/system/app.service", unit)
         say(m, "systemctl daemon-reload && systemctl reset-failed && systemctl start %s app" % SHARE)
-        say(m, "touch /run/broken && echo typo >/etc/app/conf")
+        say(m, "touch /run/broken && echo typo >>/etc/app/conf")
         eventually(m, "systemctl is-failed keelfs-reload@app")
         say(m, KEELFS + " status; [ $? = 1 ]", "reload of the shared service app has failed")
         if unit == service:  # the reload alone does not start it
