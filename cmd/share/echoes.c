@@ -10,6 +10,9 @@
 #define WEIGHT_AFTER_RELOAD  1
 #define WEIGHT_MAX           30
 
+#define ANY_ECHO_NS    (20 * SECOND_NS)
+#define ANY_WEIGHT_MAX 36
+
 #define PAUSES        2 /* the levels that only pause */
 #define PAUSE_NS      (3 * SECOND_NS)
 #define BACKOFF_NS    (60 * SECOND_NS)
@@ -89,6 +92,27 @@ void echoes_note(struct echoes *e, const struct last_reload *reload,
     if (change.is_local) {
         note_local(e, reload, change.made_ns);
     }
+}
+
+void echoes_note_any(struct echoes *e, const struct last_reload *reload,
+                     struct echoed_change change)
+{
+    const bool follows_reload =
+        reload->began_ns != 0 &&
+        (reload->ended_ns < reload->began_ns ||
+         change.made_ns - reload->ended_ns <= ANY_ECHO_NS);
+    const bool has_faded =
+        change.seen_ns - e->last_ns > quiet_ns(e) + BACKOFF_NS;
+    if (has_faded || (change.is_local && !follows_reload)) {
+        *e = (struct echoes){0};
+    }
+    if (change.is_local && follows_reload && e->reload_ns != reload->began_ns) {
+        e->weight +=
+            reload->has_restarted ? WEIGHT_AFTER_RESTART : WEIGHT_AFTER_RELOAD;
+        e->level += e->weight >= ANY_WEIGHT_MAX;
+        e->reload_ns = reload->began_ns;
+    }
+    e->series_ns = e->last_ns = change.seen_ns;
 }
 
 enum file_hold echoes_hold(const struct echoes *e, int64_t now_ns)

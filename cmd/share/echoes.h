@@ -8,6 +8,10 @@
  * then twice as long each time. That cannot be told from a script that waits
  * for each of many edits to be loaded, so no change is held for ever.
  *
+ * Services also write late, twice, with several programs, or to new names. So
+ * one more record for the whole share counts every reload that such changes
+ * follow. It is slower to act, and only a change long after a reload clears it.
+ *
  * A file that changes every few seconds for another reason waits until it is
  * quiet. */
 #ifndef CMD_SHARE_ECHOES_H
@@ -51,6 +55,9 @@ enum file_hold {
 
 void echoes_note(struct echoes *e, const struct last_reload *reload,
                  struct echoed_change change);
+/* For the record of the whole share. */
+void echoes_note_any(struct echoes *e, const struct last_reload *reload,
+                     struct echoed_change change);
 /* Applies to a file that has changed since the last reload. */
 enum file_hold echoes_hold(const struct echoes *e, int64_t now_ns);
 

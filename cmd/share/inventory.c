@@ -16,6 +16,8 @@
 #include "lib/pki/records.h"
 
 #define DEPTH_MAX     100
+#define REPEATS_MIN   2
+#define REPEAT_NS     (60 * SECOND_NS)
 #define CLOCK_TRUST_S 60 /* an older ctime may come from a wrong clock */
 #define READING       (O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC)
 
@@ -55,7 +57,6 @@ struct share_file *inventory_get(struct inventory *inv, const char *path)
     struct share_file *f = xcalloc(1, sizeof *f + strlen(path) + 1);
     memcpy(f->path, path, strlen(path) + 1);
     f->node.key = bytes_of(f->path);
-    f->echoes = &f->own_echoes;
     f->contents = CONTENTS_READ; /* as those of a missing file are */
     (void)omap_insert(&inv->files, &f->node);
     return f;
@@ -196,15 +197,21 @@ static enum file_change compare(const struct share_file *old,
 
 /* A local change has its time from this machine's clock. */
 static void note_echo(struct inventory *inv, struct share_file *f,
-                      const struct reading *now)
+                      const struct reading *now, enum file_change how)
 {
     const bool is_modified = f->stat.st_mode != 0 && now->stat.st_mode != 0;
-    struct echoes *echoes = is_modified ? &f->own_echoes : &inv->name_echoes;
     struct echoed_change change = now->change;
     struct timespec today = {0};
-    if (now->writer != WRITER_PROGRAM) {
-        f->own_echoes = (struct echoes){0};
-        f->echoes = &f->own_echoes;
+    /* A touch by another program than the last writer releases a held file. */
+    const bool releases = how == FILE_TOUCHED && f->change == FILE_CHANGED &&
+                          change.program != f->echoes.program;
+    if (releases) {
+        inv->echoes = (struct echoes){0};
+    }
+    if (releases || now->writer != WRITER_PROGRAM) {
+        f->echoes = (struct echoes){0};
+        f->suspect = SUSPECT_NOT;
+        f->repeats = 0;
         return;
     }
     (void)clock_gettime(CLOCK_REALTIME, &today);
@@ -214,8 +221,18 @@ static void note_echo(struct inventory *inv, struct share_file *f,
         change.made_ns -= (today.tv_sec - made_s) * SECOND_NS + today.tv_nsec -
                           now->stat.st_ctim.tv_nsec;
     }
-    echoes_note(echoes, &inv->reload, change);
-    f->echoes = echoes;
+    const bool is_repeat =
+        change.seen_ns - f->echoes.last_ns < REPEAT_NS ||
+        (f->suspect == SUSPECT_CONTENTS && inv->echoes.level > 0);
+    f->repeats = is_repeat ? f->repeats + 1 : 0;
+    f->suspect = !is_modified                ? SUSPECT_NAME
+                 : f->repeats >= REPEATS_MIN ? SUSPECT_CONTENTS
+                                             : SUSPECT_NOT;
+    echoes_note(&f->echoes, &inv->reload, change);
+    change.is_local |= !S_ISREG(now->stat.st_mode); /* it shows no author */
+    if (f->suspect != SUSPECT_NOT) {
+        echoes_note_any(&inv->echoes, &inv->reload, change);
+    }
 }
 
 static void update(struct inventory *inv, struct share_file *f,
@@ -223,7 +240,7 @@ static void update(struct inventory *inv, struct share_file *f,
 {
     const enum file_change change = compare(f, now);
     if (change != FILE_UNCHANGED) {
-        note_echo(inv, f, now);
+        note_echo(inv, f, now, change);
     }
     f->change = change > f->change ? change : f->change;
     f->stat = now->stat;
@@ -356,16 +373,23 @@ void inventory_distrust(struct inventory *inv)
     }
 }
 
-static enum file_hold hold_of(const struct share_file *f)
+static enum file_hold hold_of(const struct inventory *inv,
+                              const struct share_file *f)
 {
-    return f->change != FILE_UNCHANGED ? echoes_hold(f->echoes, job_now_ns())
-                                       : HOLD_NONE;
+    if (f->change == FILE_UNCHANGED) {
+        return HOLD_NONE;
+    }
+    const enum file_hold own = echoes_hold(&f->echoes, job_now_ns());
+    const enum file_hold common = f->suspect != SUSPECT_NOT
+                                      ? echoes_hold(&inv->echoes, job_now_ns())
+                                      : HOLD_NONE;
+    return own > common ? own : common;
 }
 
 void inventory_accept(struct inventory *inv)
 {
     inventory_each (f, inv) {
-        if (hold_of(f) < HOLD_LONG) {
+        if (hold_of(inv, f) < HOLD_LONG) {
             f->change = FILE_UNCHANGED;
         }
     }
@@ -404,16 +428,13 @@ struct inventory_summary inventory_summarize(const struct inventory *inv)
     sha256_init(&names);
     sha256_init(&digest);
     inventory_each (f, inv) {
-        const enum file_hold hold = hold_of(f);
+        const enum file_hold hold = hold_of(inv, f);
         if (hold == HOLD_NONE) {
             all.change = f->change > all.change ? f->change : all.change;
             raise_to(&all.version.revision, f->revision);
         } else if (hold > all.hold) {
             all.hold = hold;
-            all.held_file = f->path;
-        }
-        if (hold == HOLD_NONE || hold == HOLD_ECHO) {
-            raise_to(&all.settled_revision, f->revision);
+            all.held_file = f;
         }
         raise_to(&all.last_revision, f->revision);
         regular += S_ISREG(f->stat.st_mode);

@@ -47,9 +47,11 @@ struct share_file {
     enum file_writer writer;
     enum file_event event;
     enum file_change change;
-    /* Its own record, or the inventory's if it was just created or removed. */
-    const struct echoes *echoes;
-    struct echoes own_echoes;
+    struct echoes echoes;
+    /* Whether the inventory's record applies too: the file was just created or
+     * removed, or has changed several times in a row. */
+    enum { SUSPECT_NOT, SUSPECT_NAME, SUSPECT_CONTENTS } suspect;
+    unsigned repeats;
     uint64_t scan; /* the last one that has found it */
     char path[];   /* below the top directory, whose own path is "" */
 };
@@ -67,8 +69,8 @@ struct inventory {
     bool (*on_file)(struct inventory *inv);
     struct last_reload reload;
 
-    struct omap files;         /* of share_file, by path */
-    struct echoes name_echoes; /* a service may leave a new file each time */
+    struct omap files;    /* of share_file, by path */
+    struct echoes echoes; /* of all suspect files */
     uint64_t scans;
 };
 
@@ -106,11 +108,10 @@ struct inventory_summary {
     enum file_change change; /* the greatest that is not deferred */
     /* The greatest hold that a changed file has, and that file. */
     enum file_hold hold;
-    const char *held_file;
+    const struct share_file *held_file;
     struct share_version version; /* of the files that are not held */
-    /* These also count the files with HOLD_ECHO, or all files. */
-    int64_t settled_revision, last_revision;
-    uint64_t digest; /* of all contents, modes and owners */
+    int64_t last_revision;        /* of all files */
+    uint64_t digest;              /* of all contents, modes and owners */
     /* Whether a standby's mirror may have written every file. */
     bool may_be_mirrored;
 };

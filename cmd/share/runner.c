@@ -41,7 +41,9 @@ void runner_publish(struct runner *s)
     scoped_buf name = {0};
     const bool is_busy = s->summary.hold >= HOLD_LONG;
     if (is_busy) {
-        quote_put(&name, bytes_of(s->summary.held_file), QUOTE_LINE);
+        quote_put(&name, bytes_of(s->summary.held_file->path), QUOTE_LINE);
+        fields_set(&s->details, "is_new",
+                   s->summary.held_file->suspect == SUSPECT_NAME ? "yes" : "");
     }
     if (is_busy && fields_has(&s->state, "busy", "")) {
         ctl_warn("%s/%s keeps changing, so it does not reload the service: see "

@@ -1,6 +1,7 @@
 /* `keelfs sharing`, which the units keelfs-share@ and keelfs-reload@ run. */
 
 #include <errno.h>
+#include <fnmatch.h>
 #include <stdlib.h>
 #include <unistd.h>
 
@@ -357,12 +358,20 @@ static enum file_change first_change(const struct sharing *g)
 static void open_runner(struct sharing *g, const char *name)
 {
     struct runner *s = &g->runner;
-    scoped_buf dir = {0};
+    scoped_buf dir = {0}, earlier = {0};
     const char *given = getenv("RUNTIME_DIRECTORY");
     buf_printf(&dir, SHARE_RUN_DIR "/%s", name);
     s->run_dir = given != NULL ? given : arena_text(&g->arena, buf_bytes(&dir));
     s->settings = read_settings(&g->arena, name);
     share_split(s->settings.ignore, &s->files.ignore);
+    /* A restart keeps the record of the daemons that a change has ended. */
+    share_state_read("", name, SHARE_STATE, &earlier);
+    registry_each (field, &earlier) {
+        if (fnmatch("+([!=]).service=*", field, FNM_EXTMATCH) == 0) {
+            buf_append(&s->state, (struct bytes){(const uint8_t *)field,
+                                                 strlen(field) + 1});
+        }
+    }
     fields_set(&s->state, "units", s->settings.units);
     fields_set(&s->state, "restart", s->settings.restarts ? "yes" : "");
     fields_set(&s->state, "owners", s->settings.owners);

@@ -24,6 +24,7 @@
 /* Only root may read this file, because it tells about the share's contents:
  *   machine, cause   where and why a held change has failed
  *   busy, ignore     the busy file, and the patterns that are ignored already
+ * is_new           "yes" if that is one of many new files
  *   findings         the lines of owners_check() */
 #define SHARE_DETAILS "details"
 

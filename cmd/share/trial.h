@@ -16,6 +16,7 @@ struct trial {
     int64_t failure_us; /* by reload_clock_us() */
     /* Whether a failure may be that of the change before it. */
     bool is_ambiguous;
+    struct share_version loaded;
     uint64_t loaded_digest;
     uint64_t working_digest; /* of files with which the service has run */
     uint64_t earlier_digest; /* likewise, before the last trial */
