@@ -121,3 +121,40 @@ TEST(echoes, a_file_that_changes_every_few_seconds_waits_until_it_is_quiet)
         EXPECT_INT(w.reloads, reloads + 1);
     }
 }
+
+/* Returns the restarts within an hour. Each is followed by a write at both of
+ * these delays. */
+static int count_restarts(int64_t first_ns, int64_t second_ns)
+{
+    struct world w = new_world(0);
+    w.reload.has_restarted = true;
+    w.is_changed = true;
+    for (int64_t end_ns = w.now_ns + 3600 * SECOND_NS; w.now_ns < end_ns;
+         w.now_ns += TICK_NS) {
+        const int64_t since_ns = w.now_ns - w.reload.began_ns;
+        if (since_ns == first_ns || since_ns == second_ns) {
+            echoes_note_any(&w.echoes, &w.reload,
+                            (struct echoed_change){.made_ns = w.now_ns,
+                                                   .seen_ns = w.now_ns,
+                                                   .is_local = true});
+            w.is_changed = true;
+        }
+        if (w.is_changed && hold(&w) == HOLD_NONE) {
+            w.is_changed = false;
+            w.reload.began_ns = w.reload.ended_ns = w.now_ns;
+            w.reloads++;
+        }
+    }
+    return w.reloads;
+}
+
+TEST(echoes, restarts_become_rare_if_the_service_writes_late_or_twice)
+{
+    EXPECT(count_restarts(TICK_NS, 2 * SECOND_NS) <= 20);
+    EXPECT(count_restarts(12 * SECOND_NS, 19 * SECOND_NS) <= 20);
+}
+
+TEST(echoes, changes_long_after_each_restart_are_never_held)
+{
+    EXPECT_INT(count_restarts(30 * SECOND_NS, 30 * SECOND_NS), 120);
+}

@@ -94,6 +94,49 @@ def a_daemon_that_exits_with_0_fails_its_trial(_):
         expect_unharmed(others)
 
 
+@in_the_soak
+def a_new_setting_keeps_the_record_of_a_daemon_that_has_exited(_):
+    with cluster(2) as ms:
+        ms[0].edit("quit")
+        first, _ = expect_held_back(ms, "quit")
+        first.say("keelfs share app --ignore '*.log'")
+        first.reports("shared_service_failed")
+        ms[0].edit("good")
+        all_run(ms, "good")
+
+
+@in_the_soak
+def reset_failed_keeps_a_service_off_and_frees_the_trial(_):
+    with cluster(2) as ms:
+        ms[0].edit("typo")
+        first, others = expect_held_back(ms, "typo")
+        first.follow(first.reports("shared_service_failed")["fix"], "systemctl reset-failed")
+        ms[0].edit("good")
+        all_run(others, "good")
+        expect_equal(first.attempt("systemctl is-active app")[1], "inactive", "the service that was turned off")
+
+
+@in_the_soak
+def an_edit_that_is_held_as_an_echo_gets_no_verdict(_):
+    """Each edit follows the first machine's restart at once, until one is held there. That one becomes a typo."""
+    with cluster(share="keelfs share app --restart") as ms:
+        ms[0].edit("0")
+        first, _ = first_to_load(ms, "0")
+        first.must("for n in {1..30}; do echo $n >/etc/app/conf; timeout 40 sh -c \"until grep -qx $n /run/loads; do sleep 0.2; "
+                   "done\" || break; done; echo typo >/etc/app/conf", 300)
+        tap.wait_until(lambda: any("typo" in m.loads() for m in ms), 200, "a trial", pause=1)
+        tap.settle(TAKEOVER)
+        expect_equal(sum("typo" in m.loads() for m in ms), 1, "the machines that have loaded the typo")
+
+
+@in_the_soak
+def the_check_runs_outside_the_share_in_a_fixed_environment(_):
+    with cluster(1, share="OWN=1 keelfs share app --check 'echo $PWD $HOME $DIRECTORY ${OWN-unset} >>/run/checks'") as ms:
+        ms[0].edit("good")
+        all_run(ms, "good")
+        expect_equal(ms[0].must("cat /run/checks").splitlines(), ["/ /root /etc/app unset"] * 2)
+
+
 @test(limit=900)
 def a_drop_in_of_the_reload_unit_runs_everywhere_and_can_fail_the_trial(_):
     with cluster() as ms:
