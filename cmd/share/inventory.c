@@ -437,6 +437,7 @@ struct inventory_summary inventory_summarize(const struct inventory *inv)
             all.held_file = f;
         }
         raise_to(&all.last_revision, f->revision);
+        all.has_unread |= f->contents != CONTENTS_READ;
         regular += S_ISREG(f->stat.st_mode);
         by_client += f->writer == WRITER_CLIENT;
         if (f->stat.st_mode != 0) {

@@ -112,6 +112,7 @@ struct inventory_summary {
     struct share_version version; /* of the files that are not held */
     int64_t last_revision;        /* of all files */
     uint64_t digest;              /* of all contents, modes and owners */
+    bool has_unread;
     /* Whether a standby's mirror may have written every file. */
     bool may_be_mirrored;
 };

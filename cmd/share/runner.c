@@ -111,15 +111,23 @@ static void note_failed_scan(struct runner *s, const struct fault *why)
 
 /* Reading every file of a distant mount takes a while. A verdict needs all
  * their revisions, but without trials a change need not wait for that. */
-static bool on_file(struct inventory *files)
+static bool hurry(struct inventory *files)
 {
     struct runner *s = container_of(files, struct runner, files);
     beat(s);
-    return !s->settings.has_trial && watcher_has_events(&s->watcher);
+    return !s->settings.has_trial;
+}
+
+static bool hurry_after_event(struct inventory *files)
+{
+    return hurry(files) &&
+           watcher_has_events(
+               &container_of(files, struct runner, files)->watcher);
 }
 
 /* A directory whose source was removed looks empty, which is no change. */
-bool runner_scan(struct runner *s, enum scan_depth depth)
+static bool scan(struct runner *s, enum scan_depth depth,
+                 bool (*on_file)(struct inventory *files))
 {
     struct fault why = {"the directory is not bound"};
     watcher_begin_scan(&s->watcher);
@@ -135,6 +143,19 @@ bool runner_scan(struct runner *s, enum scan_depth depth)
         runner_announce(s);
     }
     return is_scanned;
+}
+
+bool runner_scan(struct runner *s, enum scan_depth depth)
+{
+    return scan(s, depth, hurry);
+}
+
+void runner_read_rest(struct runner *s)
+{
+    if (s->summary.has_unread && s->watcher.due_ns == 0 &&
+        runner_change(s) == FILE_UNCHANGED) {
+        (void)scan(s, SCAN_CONTENTS, hurry_after_event);
+    }
 }
 
 void runner_catch_up(struct runner *s)

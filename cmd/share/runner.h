@@ -39,6 +39,8 @@ void runner_publish(struct runner *s);
 
 /* Returns false after a failure, and then retries during later waits. */
 bool runner_scan(struct runner *s, enum scan_depth depth);
+/* If there is nothing else to do, reads the files that scans have skipped. */
+void runner_read_rest(struct runner *s);
 /* Takes in the events that have arrived, without waiting for a pause. */
 void runner_catch_up(struct runner *s);
 /* Keeps the inventory and the claim current. Returns at `until_ns`, after a

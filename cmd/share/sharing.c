@@ -413,6 +413,7 @@ static _Noreturn void run(const char *name)
             record_binding(g);
             look_ns = job_now_ns() + BOUND_NS;
         }
+        runner_read_rest(s);
         const int64_t until_ns = trial_step(&g->trial);
         check_owners(g);
         runner_publish(s);

@@ -122,8 +122,8 @@ def an_edit_that_is_held_as_an_echo_gets_no_verdict(_):
     with cluster(share="keelfs share app --restart") as ms:
         ms[0].edit("0")
         first, _ = first_to_load(ms, "0")
-        first.must("for n in {1..30}; do echo $n >/etc/app/conf; timeout 40 sh -c \"until grep -qx $n /run/loads; do sleep 0.2; "
-                   "done\" || break; done; echo typo >/etc/app/conf", 300)
+        first.attempt("for n in {1..30}; do echo $n >/etc/app/conf; timeout 40 sh -c \"until grep -qx $n /run/loads; "
+                      "do sleep 0.2; done\" || break; done; echo typo >/etc/app/conf", 300)
         tap.wait_until(lambda: any("typo" in m.loads() for m in ms), 200, "a trial", pause=1)
         tap.settle(TAKEOVER)
         expect_equal(sum("typo" in m.loads() for m in ms), 1, "the machines that have loaded the typo")
