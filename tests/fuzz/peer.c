@@ -55,7 +55,7 @@ bool fuzz_seed(size_t n, struct buf *to)
                                                 .to = 3,
                                                 .addresses = "a:1,b:2"});
     } else if (n == 2) {
-        peer_welcome_put(to, &(struct peer_welcome){1, 2, 3, 4});
+        peer_welcome_put(to, &(struct peer_welcome){1, 2, 3, 4, true});
     } else if (n == 3) {
         peer_reject_put(to, &(struct peer_reject){.reason = 1, .text = "no"});
     } else {
