@@ -258,13 +258,13 @@ TEST(forward, the_fullest_window_is_resent_before_a_mount_times_out)
     rig_end(&r);
 }
 
-static int64_t queueing_ns;
+static int64_t distance_ns, queueing_ns;
 
 static int64_t round_trip_ns(void *host, uint64_t member, int64_t *ret_least_ns)
 {
     (void)host;
     (void)member;
-    *ret_least_ns = 80 * MS;
+    *ret_least_ns = distance_ns;
     return *ret_least_ns + queueing_ns;
 }
 
@@ -276,6 +276,7 @@ TEST(forward, a_burst_is_not_resent_while_it_crosses_a_slow_link)
     int ticks;
     follow(&r);
     r.replica->options.round_trip_ns = round_trip_ns;
+    distance_ns = 80 * MS;
     queueing_ns = 20 * MS;
     put_burst(&r, burst, count_of(burst), 1000000);
     rig_put(&r, &small, "/a", "1");
@@ -292,13 +293,13 @@ TEST(forward, a_burst_is_not_resent_while_it_crosses_a_slow_link)
 }
 
 /* A leader drops proposals while its disk is behind. */
-TEST(forward, a_burst_is_resent_soon_on_an_idle_link)
+TEST(forward, a_burst_is_resent_soon_to_a_near_leader)
 {
     struct rig r;
     struct rig_put burst[4];
     follow(&r);
     r.replica->options.round_trip_ns = round_trip_ns;
-    queueing_ns = MS;
+    distance_ns = queueing_ns = MS;
     put_burst(&r, burst, count_of(burst), 1000000);
     pass(&r, 15);
     EXPECT_TEXT(rig_sent(&r), "to 8: MsgProp index 0 commit 0 +4\n" HEARD);
