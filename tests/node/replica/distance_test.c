@@ -1,6 +1,8 @@
 /* Large writes between distant members (node/replica/pace.h). The test plays
  * the other members. */
 
+#include <stdlib.h>
+
 #include "node/replica/replica_internal.h"
 #include "tests/node/rig.h"
 
@@ -187,5 +189,145 @@ TEST(pace, a_leaders_window_follows_the_links_to_a_quorum)
     backlogs[0] = 0; /* although member 8 has synced nothing */
     rig_turn(&r);
     EXPECT(count_of_list(logged) >= 6);
+    rig_end(&r);
+}
+
+/* --- uploads --- */
+
+#define UPLOAD_BYTES 300000 /* thirty of the rig's chunks */
+
+struct upload {
+    struct rig rig;
+    struct rig_put put;
+    char value[UPLOAD_BYTES + 1];
+    size_t most; /* chunks that were in flight at once */
+};
+
+static struct upload *upload_begin(int64_t round_trip_ms)
+{
+    struct upload *u = xcalloc(1, sizeof *u);
+    for (size_t i = 0; i < UPLOAD_BYTES; i++) {
+        u->value[i] = (char)('a' + (i * 7 + i / 997) % 26);
+    }
+    follow(&u->rig, round_trip_ms);
+    u->rig.replica->options.large_bytes_min = 1000;
+    u->rig.replica->options.request_bytes_max = 2 * UPLOAD_BYTES;
+    rig_put(&u->rig, &u->put, "/large", u->value);
+    rig_turn(&u->rig);
+    return u;
+}
+
+/* Commits up to `count` entries, one in each `step_ms`. */
+static void upload_run(struct upload *u, int count, int64_t step_ms,
+                       uint64_t slowest_next)
+{
+    struct rig *r = &u->rig;
+    for (int i = 0; i < count && u->put.calls == 0; i++) {
+        hear_heartbeat(r, slowest_next);
+        const size_t out = count_unlogged(r);
+        u->most = out > u->most ? out : u->most;
+        r->clock.now_ns += step_ms * MS;
+        append_next(r, true);
+        rig_settle(r);
+    }
+}
+
+/* Checks the stored value. Returns the most chunks that were in flight. */
+static size_t upload_end(struct upload *u)
+{
+    struct store_results *results = store_results_new();
+    const struct kv_range_spec spec = {.keys.key = bytes_of("/large")};
+    struct kv_range_result got;
+    struct fault fault;
+    EXPECT_TEXT(rig_trace(&u->rig), "put /large OK @2\n");
+    EXPECT_INT(store_range(u->rig.store, &spec, results, &got, &fault), ST_OK);
+    EXPECT(bytes_equal(got.items[0].value, bytes_of(u->value)));
+    store_results_free(results);
+    rig_end(&u->rig);
+    const size_t most = u->most;
+    free(u);
+    return most;
+}
+
+#define ALL_KEEP_UP UINT64_MAX
+
+static size_t most_in_flight(int64_t round_trip_ms, int64_t step_ms,
+                             uint64_t slowest_next)
+{
+    struct upload *u = upload_begin(round_trip_ms);
+    upload_run(u, 100, step_ms, slowest_next);
+    return upload_end(u);
+}
+
+TEST(upload, only_distant_members_have_several_chunks_in_flight)
+{
+    EXPECT_INT(most_in_flight(80, 20, ALL_KEEP_UP), 8);
+    EXPECT_INT(most_in_flight(1, 20, ALL_KEEP_UP), 1);
+}
+
+/* A chunk takes 0.5 s at 2 Mbit/s, so two would delay heartbeats too long. */
+TEST(upload, a_thin_link_carries_one_chunk_at_a_time)
+{
+    EXPECT_INT(most_in_flight(40, 500, ALL_KEEP_UP), 1);
+}
+
+TEST(upload, a_leader_of_an_older_release_gets_one_chunk_at_a_time)
+{
+    EXPECT_INT(most_in_flight(80, 20, 0), 1);
+}
+
+TEST(upload, a_member_that_lags_slows_an_upload_but_does_not_stop_it)
+{
+    struct upload *u = upload_begin(80);
+    upload_run(u, 10, 20, 1);
+    EXPECT(u->most > 1);
+    u->most = 0;
+    upload_run(u, 100, 20, 1);
+    EXPECT_INT(upload_end(u), 1);
+}
+
+TEST(upload, chunks_that_overtake_a_lost_one_are_sent_again)
+{
+    struct upload *u = upload_begin(80);
+    upload_run(u, 10, 20, ALL_KEEP_UP);
+    struct pending_table *t = &u->rig.replica->pending;
+    EXPECT(count_unlogged(&u->rig) > 2);
+    /* As if the oldest had been lost, and resent after the others. */
+    pending_set_sent(t, container_of(t->proposed.next, struct pending, link),
+                     u->rig.clock.now_ns);
+    upload_run(u, 100, 20, ALL_KEEP_UP);
+    (void)upload_end(u);
+}
+
+TEST(upload, a_canceled_upload_ends_with_its_chunks)
+{
+    struct upload *u = upload_begin(80);
+    struct rig *r = &u->rig;
+    upload_run(u, 10, 20, ALL_KEEP_UP);
+    kv_cancel(r->kv, &u->put.txn.call);
+    rig_turn(r);
+    EXPECT_INT(u->put.txn.call.status, ST_CANCELED);
+    for (size_t left = count_unlogged(r); left > 0; left--) {
+        append_next(r, true);
+        rig_settle(r);
+    }
+    rig_turn(r);
+    EXPECT_INT(replica_calls(r->replica), 0);
+    EXPECT(list_is_empty(&r->replica->larges));
+    rig_end(r);
+    free(u);
+}
+
+TEST(upload, a_leader_reports_its_slowest_connected_follower)
+{
+    struct rig r;
+    begin(&r, 80);
+    rig_elect(&r); /* only member 8 has acknowledged entry 1 */
+    struct raft_message m = {.type = RAFT_MSG_HEARTBEAT};
+    replica_note_sending(r.replica, &m);
+    EXPECT_INT(m.vote, 1);
+    r.linked_ns = -1;
+    replica_note_sending(r.replica, &m);
+    EXPECT_INT(m.vote, 2);
     rig_end(&r);
 }
