@@ -65,6 +65,13 @@ bool pace_ends_message(const struct replica *r, uint64_t batched)
            !has_quick_links(r);
 }
 
+void pace_restart_timeout(struct replica *r, struct pending *p)
+{
+    if (p->call->timeout_ms == 0 && !has_quick_links(r)) {
+        pending_set_deadline(&r->pending, p, replica_deadline_of(r, p->call));
+    }
+}
+
 void pace_note_batched(struct replica *r, uint64_t size)
 {
     if (is_large(r, size)) {

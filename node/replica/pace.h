@@ -15,6 +15,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+struct pending;
 struct replica;
 
 /* All in bytes of this member's own large writes. */
@@ -33,6 +34,9 @@ bool pace_link_is_quick(const struct replica *r, uint64_t member);
 bool pace_admits(const struct replica *r, uint64_t batched);
 /* Whether a follower must send its batch before it adds more. */
 bool pace_ends_message(const struct replica *r, uint64_t batched);
+/* A write that has waited for the window gets a whole timeout to cross a slow
+ * link, unless its caller has set one, as a mount does. */
+void pace_restart_timeout(struct replica *r, struct pending *p);
 
 /* For each of this member's own commands, of any size. */
 void pace_note_batched(struct replica *r, uint64_t size);

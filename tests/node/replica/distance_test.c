@@ -174,6 +174,26 @@ TEST(pace, writes_that_were_abandoned_and_lost_do_not_close_the_window)
     rig_end(&r);
 }
 
+TEST(pace, the_default_timeout_starts_again_when_a_waiting_write_leaves)
+{
+    struct rig r;
+    struct rig_put burst[4];
+    follow(&r, 40);
+    put_burst(&r, burst, count_of(burst));
+    burst[3].txn.call.timeout_ms = 5000;
+    r.clock.now_ns += 4000 * MS;
+    append_next(&r, false);
+    r.clock.now_ns += 2000 * MS;
+    rig_turn(&r);
+    EXPECT_INT(burst[1].txn.call.status, ST_TIMEOUT);
+    EXPECT_INT(burst[2].calls, 0);
+    EXPECT_INT(burst[3].txn.call.status, ST_TIMEOUT);
+    r.clock.now_ns += 3000 * MS;
+    rig_turn(&r);
+    EXPECT_INT(burst[2].txn.call.status, ST_TIMEOUT);
+    rig_end(&r);
+}
+
 TEST(pace, a_leaders_window_follows_the_links_to_a_quorum)
 {
     struct rig r;
