@@ -29,6 +29,9 @@
     ROW(LINK_BREAKS,                                                           \
         "connection that ends with a write on its way to the leader")          \
     ROW(REORDER, "message overtaken by later ones")                            \
+    ROW(OVERTAKES, "control message that overtakes a backlog of entries")      \
+    ROW(PACED, "entries sent while a large write waits for the window")        \
+    ROW(PIPELINED, "entries sent while an upload has several chunks out")      \
     ROW(DELAY, "message late by seconds")                                      \
     ROW(CLOCK_WRONG, "start with a wrong clock")                               \
     ROW(CLOCK_DRIFT, "start with a drifting clock")                            \

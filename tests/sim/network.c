@@ -103,15 +103,28 @@ static void arrive(struct sim *s, struct event *e)
     }
 }
 
+static bool may_overtake(const struct flight *f)
+{
+    if (f->topic != TOPIC_NONE) {
+        return topic_overtakes(f->topic);
+    }
+    return f->message.type != RAFT_MSG_SNAPSHOT &&
+           topic_raft_overtakes(f->message.type);
+}
+
 /* When a message arrives. A link is a stream: what is sent later arrives later,
  * but for some that take another way (a new connection overtakes an old one).
  * If every message were reordered, a window of appends would be refused again
  * and again: pipelining is made for streams. */
-static int64_t arrival(struct sim *s, const struct member *from,
+static int64_t arrival(struct sim *s, const struct flight *f,
                        const struct member *to)
 {
+    const struct member *from = f->from;
     int64_t at = s->now_ns + 100000 + (int64_t)prng_below(&s->prng, 2 * MS);
-    at += sites_delay_ns(from, to);
+    at += sites_delay_ns(from, to) + distance_delay_ns(s);
+    if (has_faults(s) && f->message.entries.count > 0) {
+        distance_note_entries(from, to);
+    }
     if (has_faults(s) && prng_chance(&s->prng, 1, 50)) {
         sim_count(s, SIM_FAULT_REORDER);
         return at + (int64_t)prng_below(&s->prng, 300 * MS);
@@ -124,6 +137,13 @@ static int64_t arrival(struct sim *s, const struct member *from,
         return at;
     }
     int64_t *last = &s->arrived[from - s->members][to - s->members];
+    const int64_t backlog_ns = distance_backlog_ns(from, to);
+    if (backlog_ns > 0 && may_overtake(f)) {
+        sim_count(s, SIM_FAULT_OVERTAKES);
+        last = &s->overtook[from - s->members][to - s->members];
+    } else {
+        at += backlog_ns;
+    }
     *last = at > *last ? at : *last + 1;
     return *last;
 }
@@ -163,7 +183,7 @@ static void start_flight(struct sim *s, struct flight *f)
     const struct member *to = network_member(s, f->to);
     f->sent_ns = s->now_ns;
     f->directories = directories_for(&f->from->directories, f->to);
-    int64_t at = to != NULL ? arrival(s, f->from, to) : s->now_ns + 10 * MS;
+    int64_t at = to != NULL ? arrival(s, f, to) : s->now_ns + 10 * MS;
     if (f->message.type == RAFT_MSG_SNAPSHOT) {
         at += catch_up_transfer_ns(s);
     }

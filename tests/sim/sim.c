@@ -387,6 +387,7 @@ void sim_vary(struct sim_options *o)
     o->lasting_stall |= o->seed % 11 == 5 && !o->changes;
     o->handovers |= o->seed % 7 == 6;
     o->edits |= o->seed % 8 == 1;
+    o->distant |= hash_u64(o->seed ^ 0x666172) % 4 == 0;
     o->bad_machines =
         (o->bad_machines || o->seed % 5 == 2) && !o->lasting_stall;
     o->changes |= o->bad_machines && o->members == 1;
@@ -403,14 +404,14 @@ void sim_name_replay(const struct sim_options *o, char ret[200])
     (void)snprintf(
         ret, 200,
         "./dev sim --seed %llu --members %u --lessees %u "
-        "--stories %u --changes %d --cut %lld --exact%s%s%s%s%s%s --trace",
+        "--stories %u --changes %d --cut %lld --exact%s%s%s%s%s%s%s --trace",
         (unsigned long long)o->seed, o->members, o->lessees, o->stories,
         o->changes, (long long)o->cut_ms / 1000,
         o->handovers ? " --handovers" : "",
         o->read_leases ? " --read-leases" : "",
         o->lasting_stall ? " --lasting-stall" : "",
         o->bad_machines ? " --bad-machines" : "", o->edits ? " --edits" : "",
-        basic);
+        o->distant ? " --distant" : "", basic);
 }
 
 void sim_run(const struct sim_options *options, struct sim_report *ret)

@@ -29,6 +29,7 @@ struct sim_options {
     bool lasting_stall; /* a disk stalls for good, instead of other faults */
     bool bad_machines;  /* stores are damaged, and disks emptied */
     bool edits;         /* stories edit files, and clients retry writes */
+    bool distant;       /* members pace and pipeline writes (distance.c) */
     int64_t cut_ms;    /* if not 0, the only fault: all links are cut so long */
     int64_t faults_ms; /* length of the safety phase, virtual */
     int64_t healed_ms; /* and of the phase that must make progress */
@@ -63,7 +64,7 @@ struct sim_options sim_squall(uint64_t seed);
 
 /* Lets the seed choose: three of four have read leases, as clusters have by
  * default, one of five has bad machines, one of seven handovers, one of eight
- * edits, and one of eleven a lasting stall. */
+ * edits, one of four distant members, and one of eleven a lasting stall. */
 void sim_vary(struct sim_options *o);
 
 /* Runs in a new temporary directory, which it removes. */

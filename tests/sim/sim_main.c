@@ -75,6 +75,7 @@ int main(int argc, char **argv)
         {"bad-machines", no_argument, NULL, 'a'},
         {"cut", required_argument, NULL, 'u'},
         {"edits", no_argument, NULL, 'e'},
+        {"distant", no_argument, NULL, 'D'},
         {"exact", no_argument, NULL, 'x'},
         {"squalls", no_argument, NULL, 'q'},
         {"basic-faults", no_argument, NULL, 'b'},
@@ -87,7 +88,7 @@ int main(int argc, char **argv)
     int changes = -1; /* of the members: every third seed has them */
     bool trace = false, handovers = false, read_leases = false, squalls = false;
     bool basic_faults = false, lasting_stall = false, exact = false;
-    bool bad_machines = false, edits = false;
+    bool bad_machines = false, edits = false, distant = false;
     int64_t cut_ms = 0;
     const char *kept = NULL;
     int flag;
@@ -129,6 +130,9 @@ int main(int argc, char **argv)
             break;
         case 'e':
             edits = true;
+            break;
+        case 'D':
+            distant = true;
             break;
         case 'u':
             cut_ms = 1000 * strtoll(optarg, NULL, 0);
@@ -175,6 +179,7 @@ int main(int argc, char **argv)
             .lasting_stall = lasting_stall,
             .bad_machines = bad_machines,
             .edits = edits,
+            .distant = distant,
             .cut_ms = cut_ms,
             .faults_ms = 30000,
             .healed_ms = 10000};

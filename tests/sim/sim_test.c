@@ -330,6 +330,26 @@ TEST(sim, reads_miss_nothing_in_squalls)
     EXPECT(own > share_of(50));
 }
 
+/* Danger: a chunk is lost or doubled among several in flight, or a message that
+ * overtakes entries makes a read stale. */
+TEST(sim, distant_members_keep_their_promises)
+{
+    uint64_t overtakes = 0, paced = 0, pipelined = 0;
+    for (uint64_t i = 0; i < share_of(12); i++) {
+        struct sim_options o = options_of(test_seed() * 100 + i, 3 + i % 2 * 2);
+        struct sim_report r;
+        o.lessees = 2;
+        o.distant = o.read_leases = o.edits = true;
+        run_options(&o, &r);
+        overtakes += r.faults[SIM_FAULT_OVERTAKES];
+        paced += r.faults[SIM_FAULT_PACED];
+        pipelined += r.faults[SIM_FAULT_PIPELINED];
+    }
+    EXPECT(overtakes > share_of(100));
+    EXPECT(paced > share_of(100));
+    EXPECT(pipelined > share_of(100));
+}
+
 TEST(sim, five_members_keep_their_promises)
 {
     some(5);
