@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""torture.py [--minutes M | --seconds S] [--members N] [--seed N] [--round-trip MS] [--old PROGRAM] [--tap]
+"""torture.py [--minutes M | --seconds S] [--members N] [--seed N] [--round-trip MS] [--mbit N] [--old PROGRAM] [--tap]
 
 A cluster of real processes, each in a network namespace of its own and on a disk
 of its own, is killed, stopped, cut off, starved of space and robbed of power,
@@ -162,7 +162,7 @@ class Torture:
         self.o = options
         self.random = random.Random(options.seed)
         self.base = rig.directory()
-        self.wires = Wires(options.members, options.round_trip)
+        self.wires = Wires(options.members, options.round_trip, options.mbit)
         self.members, self.faults, self.hung, self.pids = [], {}, [], []
         self.chosen = [f for f in self.FAULTS if not options.only or f.__name__ in options.only]
         for n in range(1, options.members + 1):
@@ -584,6 +584,7 @@ def main():
     flags.add_argument("--members", type=int, default=3, choices=(3, 5))
     flags.add_argument("--seed", type=int, default=tap.SEED)
     flags.add_argument("--round-trip", type=int, default=0, metavar="MS", help="delay the packets between members")
+    flags.add_argument("--mbit", type=int, default=0, metavar="N", help="limit each link between members to N Mbit/s")
     flags.add_argument("--old", type=os.path.abspath, metavar="PROGRAM", help="run this keelfs on every second member")
     flags.add_argument("--tap", action="store_true")
     flags.add_argument("--keep", metavar="DIR", help="the histories and the members' logs go there")
@@ -597,6 +598,7 @@ def main():
         print("TAP version 13\n1..1", flush=True)
     replay = "./dev torture --seed %d --seconds %g --members %d" % (o.seed, o.seconds, o.members)
     replay += " --round-trip %d" % o.round_trip if o.round_trip else ""
+    replay += " --mbit %d" % o.mbit if o.mbit else ""
     replay += " --old " + o.old if o.old else ""
     try:
         if os.geteuid() != 0:

@@ -25,7 +25,7 @@ def run(*command, text=None):
 
 
 class Wires:
-    def __init__(self, count, round_trip_ms=0):
+    def __init__(self, count, round_trip_ms=0, mbit=0):
         self.prefix = "kt" + secrets.token_hex(4)  # tests in different PID namespaces have the same PIDs
         self.count = count
         self.own = open("/proc/self/ns/net")
@@ -33,8 +33,8 @@ class Wires:
         self.delay_line = None
         try:
             self._build()
-            if round_trip_ms:
-                self._delay(round_trip_ms)
+            if round_trip_ms or mbit:
+                self._delay(round_trip_ms, mbit)
         except OSError as error:
             self.close()
             raise tap.Skip("network namespaces are not possible here: %s" % error)
@@ -61,11 +61,12 @@ class Wires:
             run("ip", "-n", node, "link", "set", "eth", "up")
         self._enter("/run/netns/" + hub)
 
-    def _delay(self, round_trip_ms):
+    def _delay(self, round_trip_ms, mbit):
         """Routes the packets between nodes through a delay line. This process still reaches them over the bridge."""
         devices = {n: "far%d" % n for n in range(1, self.count + 1)}
         self.delay_line = subprocess.Popen(
-            [sys.executable, os.path.join(os.path.dirname(__file__), "delay_line.py"), str(round_trip_ms / 2), *devices.values()],
+            [sys.executable, os.path.join(os.path.dirname(__file__), "delay_line.py"), str(round_trip_ms / 2), str(mbit),
+             *devices.values()],
             stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         if not self.delay_line.stdout.readline():
             raise OSError("cannot create TUN devices")
