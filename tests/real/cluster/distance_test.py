@@ -5,6 +5,7 @@ import contextlib
 import os
 import subprocess
 import sys
+import time
 
 from harness import ROOT, calls, cluster, remote, rig, tap
 from harness.hidden import started
@@ -17,10 +18,10 @@ TIMED = "a busy machine would add delays of its own"
 
 
 @contextlib.contextmanager
-def sites(base, round_trip_ms=0):
+def sites(base, round_trip_ms=0, mbit=0):
     """Yields the network, and a cluster on three of its four machines."""
     rig.need_root("for network namespaces")
-    with contextlib.closing(Wires(4, round_trip_ms)) as net:
+    with contextlib.closing(Wires(4, round_trip_ms, mbit)) as net:
         group = cluster.Cluster(base, options=cluster.PATIENT, wrap={n: net.wrap(n) for n in (1, 2, 3)})
         peers = ",".join("n%d=http://%s:2380" % (n, net.address(n)) for n in (1, 2, 3))
         for n, m in enumerate(group.members, 1):
@@ -59,6 +60,29 @@ def a_follower_80_ms_away_gets_a_read_lease(base):
             calls.read(follower.root + "/f")
             return b"\nkeelfs_read_lease_held 1\n" in calls.read(follower.root + "/.keelfs/metrics")
         tap.wait_until(has_lease, 15, "the follower's read lease")
+
+
+@test(limit=120, soak=TIMED)
+def large_writes_on_links_of_5_mbit_cause_no_election(base):
+    with sites(base, 40, 5) as (_, group):
+        leader, (follower, witness) = group.followers()
+        term = calls.attribute(leader.root, "raft_term")
+        for writer in leader, follower:
+            value = os.urandom(1400000)
+            calls.put(writer.root + "/f", value)
+            expect(calls.read(witness.root + "/f") == value, "the value differs")
+        expect(calls.attribute(leader.root, "raft_term") == term, "there was an election")
+
+
+@test(limit=120, soak=TIMED)
+def a_follower_80_ms_away_saves_12_mb_within_7_s(base):
+    with sites(base, 80, 50) as (_, group):
+        leader, (follower, _) = group.followers()
+        value, began = os.urandom(12000000), time.monotonic()
+        calls.put(follower.root + "/f", value)
+        took = time.monotonic() - began
+        expect(took < 7, "the save took %.1f s" % took)
+        expect(calls.read(leader.root + "/f") == value, "the value differs")
 
 
 @test(limit=120, soak=TIMED)
