@@ -67,7 +67,10 @@ bool pace_ends_message(const struct replica *r, uint64_t batched)
 
 void pace_restart_timeout(struct replica *r, struct pending *p)
 {
-    if (p->call->timeout_ms == 0 && !has_quick_links(r)) {
+    /* A write waits again each time that it is lost or rebuilt. If each of
+     * those waits counted, it might never time out. */
+    const bool was_proposed = p->term != 0;
+    if (p->call->timeout_ms == 0 && !was_proposed && !has_quick_links(r)) {
         pending_set_deadline(&r->pending, p, replica_deadline_of(r, p->call));
     }
 }

@@ -194,6 +194,37 @@ TEST(pace, the_default_timeout_starts_again_when_a_waiting_write_leaves)
     rig_end(&r);
 }
 
+TEST(pace, a_write_that_is_proposed_again_gets_no_further_timeout)
+{
+    struct rig r;
+    struct rig_put burst[5];
+    follow(&r, 40);
+    put_burst(&r, burst, count_of(burst));
+    r.clock.now_ns += 4000 * MS;
+    append_next(&r, false);
+    const struct pending *p = burst[2].txn.call.state;
+    EXPECT_INT(p->place, PENDING_PROPOSED);
+    const int64_t deadline_ns = p->deadline.at;
+
+    /* A new leader lacks the proposals, which wait for the window again. */
+    const struct raft_entry first = {.term = 2, .index = 1};
+    struct raft_message m = {
+        .type = RAFT_MSG_APPEND, .from = 9, .term = 2, .commit = 1};
+    raft_entries_add(&m.entries, &first, 1);
+    rig_hear(&r, m);
+    rig_settle(&r);
+    EXPECT_INT(p->place, PENDING_QUEUED);
+    for (size_t i = 0; i < count_of(burst); i++) {
+        if (i != 2) {
+            kv_cancel(r.kv, &burst[i].txn.call);
+        }
+    }
+    rig_pass(&r, 2);
+    EXPECT_INT(p->place, PENDING_PROPOSED);
+    EXPECT_INT(p->deadline.at, deadline_ns);
+    rig_end(&r);
+}
+
 TEST(pace, a_leaders_window_follows_the_links_to_a_quorum)
 {
     struct rig r;
