@@ -306,6 +306,47 @@ TEST(forward, a_burst_is_resent_soon_to_a_near_leader)
     rig_end(&r);
 }
 
+static uint64_t unsent_bytes;
+
+static uint64_t backlog(void *host, uint64_t member)
+{
+    (void)host;
+    (void)member;
+    return unsent_bytes;
+}
+
+/* Returns whether a distant follower resends a large write after 1.5 s. */
+static bool resends_soon(bool is_idle_at_leader, uint64_t unsent)
+{
+    struct rig r;
+    struct rig_put burst[1];
+    follow(&r);
+    r.replica->options.round_trip_ns = round_trip_ns;
+    r.replica->options.backlog = backlog;
+    distance_ns = 80 * MS;
+    queueing_ns = MS;
+    unsent_bytes = unsent;
+    put_burst(&r, burst, count_of(burst), 1000000);
+    for (int i = 0; i < 15; i++) {
+        (void)rig_sent(&r);
+        rig_pass(&r, 1);
+        rig_hear(&r, (struct raft_message){.type = RAFT_MSG_HEARTBEAT,
+                                           .from = 8,
+                                           .term = 1,
+                                           .reject = is_idle_at_leader});
+    }
+    const bool is_resent = strstr(rig_sent(&r), "MsgProp") != NULL;
+    rig_end(&r);
+    return is_resent;
+}
+
+TEST(forward, a_large_write_is_resent_soon_on_an_idle_link)
+{
+    EXPECT(resends_soon(true, 0));
+    EXPECT(!resends_soon(false, 0));
+    EXPECT(!resends_soon(true, 500000));
+}
+
 TEST(forward, a_burst_of_small_writes_waits_too)
 {
     static struct rig_put burst[400];
