@@ -36,8 +36,8 @@ CONTAINED = {"real differential": "real differential long",
              "real differential plain keys": "real differential with plain keys"}
 # The part "sanitize" runs these besides the quick tier's programs.
 SANITIZED = {"etcd differential", "etcd json"} | {"real " + name for name in (
-    "cold", "confinement mount memory", "differential", "failed_saves", "given", "lock_limits", "lone_program", "members",
-    "past", "restore", "stored_data")}
+    "backup", "cold", "confinement mount memory", "deploy_files", "differential", "failed_saves", "given", "join",
+    "lock_limits", "lone_program", "members", "past", "restore", "stored_data")}
 # These start first, after the programs that have failed in this checkout.
 OFTEN_FAILING = ("real crashpoint", "real differential long", "real page_race on two nodes", "real move", "real ui_changes",
                  "real confinement", "real late_saves", "real mmap_faults", "real recover", "real restart")
