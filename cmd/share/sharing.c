@@ -56,17 +56,32 @@ static struct share_settings read_settings(struct arena *arena,
 
 /* --- the daemons --- */
 
-static bool any_daemon(const struct share_settings *s, const char *property,
-                       const char *value)
+static bool is_active(const struct buf *unit)
+{
+    return fields_has(unit, "ActiveState", "active");
+}
+
+static bool starts_early(const struct buf *unit)
+{
+    return fields_has(unit, "DefaultDependencies", "no");
+}
+
+/* The job of an active unit is a reload. */
+static bool waits_to_start(const struct buf *unit)
+{
+    return !fields_has(unit, "Job", "") && !is_active(unit) &&
+           !fields_has(unit, "ActiveState", "reloading");
+}
+
+static bool any_daemon(const struct share_settings *s,
+                       bool (*test)(const struct buf *unit))
 {
     scoped_arena arena = {0};
     struct units daemons;
     bool has = false;
     (void)daemons_read(&arena, s->units, &daemons);
     for (size_t i = 0; i < daemons.count; i++) {
-        const struct buf *unit = &daemons.all[i];
-        has |= value != NULL ? fields_has(unit, property, value)
-                             : !fields_has(unit, property, "");
+        has |= test(&daemons.all[i]);
     }
     return has;
 }
@@ -298,7 +313,7 @@ static void start_or_exit(struct sharing *g)
     struct fault why;
     while (start(g, &why) != ST_OK) {
         ctl_error("%s", why.text);
-        if (g->is_early || !any_daemon(s, "Job", NULL)) {
+        if (g->is_early || !any_daemon(s, waits_to_start)) {
             runner_notify(false, "%s", why.text);
             exit(CTL_ERROR);
         }
@@ -340,7 +355,7 @@ static enum file_change first_change(const struct sharing *g)
     if (is_loaded(s)) {
         return FILE_UNCHANGED;
     }
-    if (any_daemon(&s->settings, "ActiveState", "active")) {
+    if (any_daemon(&s->settings, is_active)) {
         /* At a boot without a quorum, it cannot wait for a verdict. */
         const bool is_alone =
             g->is_early &&
@@ -378,7 +393,7 @@ static void open_runner(struct sharing *g, const char *name)
     fields_set(&s->details, "ignore", s->settings.ignore);
     g->trial.runner = s;
     g->given_directory = s->settings.directory;
-    g->is_early = any_daemon(&s->settings, "DefaultDependencies", "no");
+    g->is_early = any_daemon(&s->settings, starts_early);
     g->owners = strcmp(s->settings.owners, "names") == 0 ? OWNERS_NAMES
                                                          : OWNERS_NUMBERS;
 }
