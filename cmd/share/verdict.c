@@ -114,13 +114,14 @@ static int list(const char *directory, struct buf *names, uint64_t *ret)
 
 int verdict_cluster(const char *directory, uint64_t *ret)
 {
-    char root[PATH_MAX] = "", text[32] = "";
+    char root[PATH_MAX] = "", since[32] = "", text[32] = "";
     struct stat top;
     if (stat(directory, &top) != 0) {
         return errno;
     }
     (void)mount_table_find_keelfs(top.st_dev, root);
-    if (getxattr(root, "user.keelfs.stale_since", NULL, 0) > 0) {
+    (void)getxattr(root, "user.keelfs.stale_since", since, sizeof since - 1);
+    if (strtoll(since, NULL, 10) != 0) {
         return ESTALE;
     }
     (void)getxattr(root, "user.keelfs.cluster_id", text, sizeof text - 1);

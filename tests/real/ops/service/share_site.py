@@ -145,10 +145,10 @@ def join(m, member, access=""):
 
 
 @contextlib.contextmanager
-def cluster(count=3, share="keelfs share app"):
+def cluster(count=3, share="keelfs share app", init_flags=""):
     """Yields members that have run the command."""
     with Site(*[rig.keelfs()] * count) as ms:
-        init(ms[0])
+        init(ms[0], init_flags)
         for m in ms[1:]:
             join(m, ms[0])
         for m in ms if share else ():

@@ -139,7 +139,7 @@ def the_check_runs_outside_the_share_in_a_fixed_environment(_):
 
 @test(limit=900)
 def a_drop_in_of_the_reload_unit_runs_everywhere_and_can_fail_the_trial(_):
-    with cluster() as ms:
+    with cluster(init_flags="--mount-options consistency=available") as ms:
         for m in ms:
             m.put("/etc/systemd/system/keelfs-reload@app.service.d/own.conf", "[Service]\n"
                   "ExecStartPre=grep -v refused /etc/app/conf\nExecStartPost=cp /etc/app/conf /run/copy\n")
