@@ -1,13 +1,11 @@
 #include "cmd/share/daemons.h"
 
-#include <fnmatch.h>
 #include <glob.h>
 #include <libgen.h>
 #include <unistd.h>
 
 #include "cmd/common/child.h"
 #include "cmd/ctl/message.h"
-#include "cmd/share/settings.h"
 #include "lib/base/file.h"
 #include "lib/base/text.h"
 #include "lib/pki/fields.h"
@@ -16,46 +14,6 @@
 /* `systemctl revert` leaves this directory alone. */
 #define DROP_INS "/etc/systemd/system.attached"
 #define SUFFIX   ".service"
-
-void daemons_add(struct buf *list, const struct buf *unit)
-{
-    buf_puts(list, fields_get(unit, "Id"));
-    buf_append_byte(list, 0);
-}
-
-/* Returns false if the unit has no parts that could be daemons. */
-static bool add_parts(const struct buf *unit, struct buf *to)
-{
-    scoped_buf parts = {0};
-    const size_t size = to->size;
-    share_split(unit_is_group(unit) ? fields_get(unit, "ConsistsOf") : "",
-                &parts);
-    registry_each (part, &parts) {
-        if (fnmatch("!(keelfs-*)" SUFFIX, part, FNM_EXTMATCH) == 0) {
-            buf_append(to,
-                       (struct bytes){(const uint8_t *)part, strlen(part) + 1});
-        }
-    }
-    return to->size > size;
-}
-
-bool daemons_read(struct arena *arena, const char *names, struct units *ret)
-{
-    scoped_buf given = {0}, real = {0};
-    bool has_group = false;
-    share_split(names, &given);
-    if (!units_read(arena, &given, ret)) {
-        return false;
-    }
-    for (size_t i = 0; i < ret->count; i++) {
-        if (add_parts(&ret->all[i], &real)) {
-            has_group = true;
-        } else {
-            daemons_add(&real, &ret->all[i]);
-        }
-    }
-    return !has_group || units_read(arena, &real, ret);
-}
 
 /* --- their state --- */
 
@@ -117,30 +75,6 @@ void daemon_record_end(const struct buf *before, const struct buf *unit,
     if (has_lost_its_processes || has_ended) {
         fields_set(state, fields_get(unit, "Id"), run_of(unit));
     }
-}
-
-static bool election_has(const char *root, const struct buf *unit,
-                         const char *folder, const char *file)
-{
-    const char *id = fields_get(unit, "Id");
-    const char *suffix = strrchr(id, '.');
-    scoped_buf path = {0};
-    buf_printf(&path, "run/%s/%.*s%s", folder,
-               suffix != NULL ? (int)(suffix - id) : 0, id, file);
-    return suffix != NULL && file_exists(root, buf_text(&path));
-}
-
-/* These two files keep an elected service from starting. */
-bool daemon_stands_by(const char *root, const struct buf *unit)
-{
-    return election_has(root, unit, "keelfs-leader", "/standby") ||
-           election_has(root, unit, "keelfs-standby", "");
-}
-
-bool daemon_is_elected(const char *root, const struct buf *unit)
-{
-    return daemon_stands_by(root, unit) ||
-           election_has(root, unit, "keelfs-leader", "/held");
 }
 
 /* --- their order at a boot --- */

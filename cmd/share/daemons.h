@@ -1,15 +1,10 @@
-/* The units that run a share's daemons. */
+/* The state of a share's daemons, and their order at a boot. */
 #ifndef CMD_SHARE_DAEMONS_H
 #define CMD_SHARE_DAEMONS_H
 
 #include <sys/types.h>
 
-#include "cmd/local/units.h"
-
-/* Reads the units with these names, which are separated by spaces. A unit that
- * only groups others is replaced by those. Returns false if systemd does not
- * respond. */
-bool daemons_read(struct arena *arena, const char *names, struct units *ret);
+#include "cmd/local/daemon_units.h"
 
 enum daemon_state {
     DAEMON_RUNNING,
@@ -26,10 +21,6 @@ enum daemon_state daemon_state_of(const struct buf *unit,
 void daemon_record_end(const struct buf *before, const struct buf *unit,
                        struct buf *state);
 
-/* Whether keelfs-leader@ decides where this unit runs. `root` is usually "". */
-bool daemon_is_elected(const char *root, const struct buf *unit);
-bool daemon_stands_by(const char *root, const struct buf *unit);
-
 /* Gives each daemon a drop-in that orders it after the share, unless the
  * share's unit does that itself. Returns true if a file has changed. */
 bool daemons_order(const char *name, const struct units *daemons);
@@ -38,7 +29,5 @@ void daemons_unorder(const char *name);
 
 /* Starts `systemctl VERB` for the units, each of which ends with a NUL. */
 pid_t daemons_spawn_systemctl(const char *verb, const struct buf *units);
-/* Appends the unit's name and a NUL. */
-void daemons_add(struct buf *list, const struct buf *unit);
 
 #endif

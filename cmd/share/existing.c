@@ -52,7 +52,7 @@ static struct shares find_all(struct arena *arena)
         add(arena, safe_path_last(links.gl_pathv[i]), &found);
     }
     globfree(&links);
-    share_split(PREFIX "*" SUFFIX, &pattern);
+    names_split(PREFIX "*" SUFFIX, &pattern);
     if (!units_read(arena, &pattern, &loaded)) {
         ctl_fail(CTL_ERROR, "cannot ask systemd about this machine's shares");
     }
@@ -72,7 +72,7 @@ static bool has_daemon_of(struct arena *arena, const struct share_settings *s,
     struct units own;
     scoped_buf names = {0};
     bool has = false;
-    share_split(s->units, &names);
+    names_split(s->units, &names);
     (void)units_read(arena, &names, &own);
     for (size_t i = 0; i < own.count; i++) {
         for (size_t k = 0; k < units->count; k++) {
@@ -122,7 +122,7 @@ static void put_flags(const struct share_settings *s, struct buf *to)
         buf_puts(to, " --check ");
         quote_shell_word(to, s->check);
     }
-    share_split(s->ignore, &patterns);
+    names_split(s->ignore, &patterns);
     registry_each (pattern, &patterns) {
         buf_puts(to, " --ignore ");
         quote_shell_word(to, pattern);

@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "cmd/ctl/message.h"
+#include "cmd/local/daemon_units.h"
 #include "cmd/share/inventory.h"
 #include "cmd/share/owners.h"
 #include "lib/base/file.h"
@@ -23,7 +24,7 @@ static void read_files(const struct share_settings *s, const char *directory,
                        struct inventory *ret)
 {
     struct fault why;
-    share_split(s->ignore, &ret->ignore);
+    names_split(s->ignore, &ret->ignore);
     if (file_exists(directory, ".")) {
         ctl_check(inventory_scan(ret, directory, SCAN_CONTENTS, &why), &why);
     }

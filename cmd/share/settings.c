@@ -10,16 +10,6 @@
 /* It sorts after the override.conf of `systemctl edit`, and so overrides it. */
 #define DROP_IN "share.conf"
 
-void share_split(const char *text, struct buf *to)
-{
-    while (*(text += strspn(text, " ")) != '\0') {
-        const size_t size = strcspn(text, " ");
-        buf_append(to, (struct bytes){(const uint8_t *)text, size});
-        buf_append_byte(to, 0);
-        text += size;
-    }
-}
-
 static const char *copy(struct arena *arena, const struct buf *variables,
                         const char *name)
 {

@@ -35,7 +35,4 @@ void share_drop_in_write(const char *name, struct bytes text);
 /* Sets these variables in the text of a drop-in, and keeps its other lines. */
 void share_drop_in_change(struct buf *text, const struct buf *variables);
 
-/* Splits a text at spaces, and appends each word with a NUL. */
-void share_split(const char *text, struct buf *to);
-
 #endif

@@ -8,6 +8,7 @@
 #include "cmd/common/child.h"
 #include "cmd/common/job.h"
 #include "cmd/ctl/message.h"
+#include "cmd/local/daemon_units.h"
 #include "cmd/local/local_machine.h"
 #include "cmd/share/binding.h"
 #include "cmd/share/commands.h"
@@ -378,7 +379,7 @@ static void open_runner(struct sharing *g, const char *name)
     buf_printf(&dir, SHARE_RUN_DIR "/%s", name);
     s->run_dir = given != NULL ? given : arena_text(&g->arena, buf_bytes(&dir));
     s->settings = read_settings(&g->arena, name);
-    share_split(s->settings.ignore, &s->files.ignore);
+    names_split(s->settings.ignore, &s->files.ignore);
     /* A restart keeps the record of the daemons that a change has ended. */
     share_state_read("", name, SHARE_STATE, &earlier);
     registry_each (field, &earlier) {

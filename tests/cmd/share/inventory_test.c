@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "cmd/local/daemon_units.h"
 #include "cmd/share/settings.h"
 #include "lib/base/text.h"
 #include "tests/support/test.h"
@@ -123,7 +124,7 @@ TEST(inventory, files_of_editors_and_ignored_names_are_no_change)
     static const char *const others[] = {"state", "a.pid.conf", ".hidden",
                                          "conf.swp", "49130"};
     scoped_inventory inv = {0};
-    share_split("*.pid sub/state", &inv.ignore);
+    names_split("*.pid sub/state", &inv.ignore);
     begin(&inv);
     const uint64_t names = inventory_summarize(&inv).version.names;
     EXPECT_INT(mkdir(".git", 0755), 0);

@@ -1,11 +1,9 @@
-#include "cmd/share/search.h"
+#include "cmd/local/service_search.h"
 
 #include <fnmatch.h>
 #include <sys/stat.h>
 
 #include "cmd/common/child.h"
-#include "cmd/ctl/message.h"
-#include "cmd/share/daemons.h"
 #include "lib/base/safe_path.h"
 #include "lib/base/text.h"
 #include "lib/pki/records.h"
@@ -38,12 +36,20 @@ static bool has_unit(const struct units *units, const char *id)
     return has;
 }
 
+struct search {
+    struct arena *arena;
+    enum status status;
+    struct fault *error;
+};
+
 /* Leaves out what is missing or masked, and repetitions through aliases. */
-static struct units read_loaded(struct arena *arena, const struct buf *names)
+static struct units read_loaded(struct search *s, const struct buf *names)
 {
     struct units all = {0};
-    if (names->size > 0 && !units_read(arena, names, &all)) {
-        ctl_fail(CTL_ERROR, "cannot ask systemd about this machine's services");
+    if (names->size > 0 && !units_read(s->arena, names, &all)) {
+        s->status =
+            fault_set(s->error, ST_IO,
+                      "cannot ask systemd about this machine's services");
     }
     struct units loaded = {.all = all.all};
     for (size_t i = 0; i < all.count; i++) {
@@ -56,7 +62,7 @@ static struct units read_loaded(struct arena *arena, const struct buf *names)
 }
 
 /* A package also has jobs, which are no daemons unless it has nothing else. */
-static struct units search_package(struct arena *arena, const char *name)
+static struct units search_package(struct search *s, const char *name)
 {
     scoped_buf files = {0}, names = {0};
     capture_words((const char *[]){"dpkg-query", "-L", "--", name, NULL},
@@ -70,9 +76,9 @@ static struct units search_package(struct arena *arena, const char *name)
             buf_append_byte(&names, 0);
         }
     }
-    const struct units all = read_loaded(arena, &names);
+    const struct units all = read_loaded(s, &names);
     struct units daemons = {
-        .all = arena_new(arena, all.count + 1, sizeof *all.all)};
+        .all = arena_new(s->arena, all.count + 1, sizeof *all.all)};
     for (size_t i = 0; i < all.count; i++) {
         if (!fields_has(&all.all[i], "Type", "oneshot") ||
             unit_is_group(&all.all[i])) {
@@ -82,7 +88,7 @@ static struct units search_package(struct arena *arena, const char *name)
     return daemons.count > 0 ? daemons : all;
 }
 
-static struct units search_versions(struct arena *arena, const char *name)
+static struct units search_versions(struct search *s, const char *name)
 {
     static const char version[] = "?(-)*([0-9.])";
     scoped_buf pattern = {0}, words = {0}, names = {0}, list = {0};
@@ -100,28 +106,37 @@ static struct units search_versions(struct arena *arena, const char *name)
             buf_append_byte(&names, 0);
         }
     }
-    const struct units found = read_loaded(arena, &names);
+    const struct units found = read_loaded(s, &names);
     if (found.count > 1) {
-        ctl_fail(CTL_ERROR, "%s may be any of these, so name one:%s", name,
-                 buf_text(&list));
+        s->status = fault_set(s->error, ST_INVALID,
+                              "%s may be any of these, so name one:%s", name,
+                              buf_text(&list));
     }
     return found;
 }
 
-struct units search_units(struct arena *arena, const char *name)
+static struct units search_all(struct search *s, const char *name)
 {
     scoped_buf own = {0};
     buf_printf(&own, "%s.service", name);
     buf_append_byte(&own, 0);
-    const struct units named = read_loaded(arena, &own);
-    if (has_unit(&named, buf_text(&own))) {
+    const struct units named = read_loaded(s, &own);
+    if (s->status != ST_OK || has_unit(&named, buf_text(&own))) {
         return named;
     }
-    const struct units packaged = search_package(arena, name);
+    const struct units packaged = search_package(s, name);
     if (packaged.count > 0) {
         return packaged;
     }
-    return named.count > 0 ? named : search_versions(arena, name);
+    return named.count > 0 ? named : search_versions(s, name);
+}
+
+enum status search_units(struct arena *arena, const char *name,
+                         struct units *ret, struct fault *reterr)
+{
+    struct search s = {.arena = arena, .error = reterr};
+    *ret = search_all(&s, name);
+    return s.status;
 }
 
 /* --- the directory --- */

@@ -1,0 +1,82 @@
+#include "cmd/local/daemon_units.h"
+
+#include <fnmatch.h>
+
+#include "lib/base/file.h"
+#include "lib/base/text.h"
+#include "lib/pki/fields.h"
+#include "lib/pki/records.h"
+
+void names_split(const char *text, struct buf *to)
+{
+    while (*(text += strspn(text, " ")) != '\0') {
+        const size_t size = strcspn(text, " ");
+        buf_append(to, (struct bytes){(const uint8_t *)text, size});
+        buf_append_byte(to, 0);
+        text += size;
+    }
+}
+
+void daemons_add(struct buf *list, const struct buf *unit)
+{
+    buf_puts(list, fields_get(unit, "Id"));
+    buf_append_byte(list, 0);
+}
+
+/* Returns false if the unit has no parts that could be daemons. */
+static bool add_parts(const struct buf *unit, struct buf *to)
+{
+    scoped_buf parts = {0};
+    const size_t size = to->size;
+    names_split(unit_is_group(unit) ? fields_get(unit, "ConsistsOf") : "",
+                &parts);
+    registry_each (part, &parts) {
+        if (fnmatch("!(keelfs-*).service", part, FNM_EXTMATCH) == 0) {
+            buf_append(to,
+                       (struct bytes){(const uint8_t *)part, strlen(part) + 1});
+        }
+    }
+    return to->size > size;
+}
+
+bool daemons_read(struct arena *arena, const char *names, struct units *ret)
+{
+    scoped_buf given = {0}, real = {0};
+    bool has_group = false;
+    names_split(names, &given);
+    if (!units_read(arena, &given, ret)) {
+        return false;
+    }
+    for (size_t i = 0; i < ret->count; i++) {
+        if (add_parts(&ret->all[i], &real)) {
+            has_group = true;
+        } else {
+            daemons_add(&real, &ret->all[i]);
+        }
+    }
+    return !has_group || units_read(arena, &real, ret);
+}
+
+static bool election_has(const char *root, const struct buf *unit,
+                         const char *folder, const char *file)
+{
+    const char *id = fields_get(unit, "Id");
+    const char *suffix = strrchr(id, '.');
+    scoped_buf path = {0};
+    buf_printf(&path, "run/%s/%.*s%s", folder,
+               suffix != NULL ? (int)(suffix - id) : 0, id, file);
+    return suffix != NULL && file_exists(root, buf_text(&path));
+}
+
+/* These two files keep an elected service from starting. */
+bool daemon_stands_by(const char *root, const struct buf *unit)
+{
+    return election_has(root, unit, "keelfs-leader", "/standby") ||
+           election_has(root, unit, "keelfs-standby", "");
+}
+
+bool daemon_is_elected(const char *root, const struct buf *unit)
+{
+    return daemon_stands_by(root, unit) ||
+           election_has(root, unit, "keelfs-leader", "/held");
+}

@@ -1,0 +1,21 @@
+/* The units that run a service's daemons. */
+#ifndef CMD_LOCAL_DAEMON_UNITS_H
+#define CMD_LOCAL_DAEMON_UNITS_H
+
+#include "cmd/local/units.h"
+
+/* Splits a text at spaces, and appends each word with a NUL. */
+void names_split(const char *text, struct buf *to);
+
+/* Reads the units with these names, which are separated by spaces. A unit that
+ * only groups others is replaced by those. Returns false if systemd does not
+ * respond. */
+bool daemons_read(struct arena *arena, const char *names, struct units *ret);
+/* Appends the unit's name and a NUL. */
+void daemons_add(struct buf *list, const struct buf *unit);
+
+/* Whether keelfs-leader@ decides where this unit runs. `root` is usually "". */
+bool daemon_is_elected(const char *root, const struct buf *unit);
+bool daemon_stands_by(const char *root, const struct buf *unit);
+
+#endif
