@@ -38,6 +38,10 @@ struct api_error api_error_of(enum status st);
       "the member cannot reach a quorum to check the token: use a client "     \
       "certificate of a user with the role root, or for a backup stop the "    \
       "member and copy its data directory")                                    \
+    X(BAD_BEAT_PERIOD, GRPC_INVALID_ARGUMENT,                                  \
+      "keelfs: beats must be 1 to 60 seconds apart")                           \
+    X(HAS_BEATS, GRPC_FAILED_PRECONDITION,                                     \
+      "keelfs: this connection already has a stream of beats")                 \
     X(UNKNOWN_SERVICE, GRPC_NOT_FOUND, "unknown service")                      \
     X(BAD_DOWNGRADE_FORMAT, GRPC_INVALID_ARGUMENT,                             \
       "etcdserver: wrong downgrade target version format")                     \

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "api/internal.h"
+#include "lib/proto/extension.h"
 #include "lib/proto/kv_response.h"
 #include "lib/proto/member_poll.h"
 #include "lib/proto/rpc.pb-c.h"
@@ -65,6 +66,8 @@ static void respond(struct kv_call *call, bool is_poll)
     for (size_t i = 0; i < c->members.members_count; i++) {
         add_member(b, is_add ? 3 : 2, &c->members.members[i]);
     }
+    wire_add_number(b, EXTENSION_MEMBERS_HASH,
+                    grpc_call_is_from_go(c->grpc) ? 0 : c->members.hash);
     wire_add_number(b, MEMBER_POLL_FIELD, is_poll ? next_turn_ms() : 0);
     api_send_end(c);
 }

@@ -136,6 +136,7 @@ struct grpc_session {
     bool is_local_root;
 
     struct http2 *h2;
+    struct grpc_call *exclusive; /* see grpc_call_make_exclusive(); or NULL */
     struct list parked;    /* calls with input that waits for us */
     struct list throttled; /* calls that wait for on_writable */
     size_t receiving;      /* its part of host.receiving */

@@ -4,6 +4,7 @@
 
 #include <stdlib.h>
 
+#include "lib/base/hmap.h"
 #include "lib/base/must.h"
 
 /* --- configurations --- */
@@ -91,6 +92,19 @@ bool membership_is_learner(const struct membership *m, uint64_t id)
 {
     return is_in(m->conf.learners, m->conf.learners_count, id) ||
            is_in(m->conf.next, m->conf.next_count, id);
+}
+
+uint64_t membership_hash(const struct membership *m)
+{
+    uint64_t hash = 0;
+    for (size_t i = 0; i < m->count; i++) {
+        const struct membership_member *of = &m->members[i];
+        hash = hash_u64(hash ^ of->id) + membership_is_learner(m, of->id);
+        hash = hash_bytes(bytes_of(of->started ? of->name : ""), hash);
+        hash = hash_bytes(bytes_of(of->peer_urls), hash);
+        hash = hash_bytes(bytes_of(of->client_urls), hash);
+    }
+    return hash | 1;
 }
 
 bool membership_waits(const struct membership *m)

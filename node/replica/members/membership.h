@@ -75,6 +75,8 @@ bool membership_share_a_url(struct bytes a, struct bytes b);
 bool membership_has_left(const struct membership *m, uint64_t id);
 bool membership_is_voter(const struct membership *m, uint64_t id);
 bool membership_is_learner(const struct membership *m, uint64_t id);
+/* A hash of all that the member list shows. It is never 0. */
+uint64_t membership_hash(const struct membership *m);
 /* Nobody told it yet who votes: it joins. */
 bool membership_waits(const struct membership *m);
 /* ST_INVALID: `id` waits, and was in the cluster before: its data is gone. */

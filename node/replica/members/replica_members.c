@@ -61,6 +61,7 @@ void replica_answer_members(struct replica *r, struct admin_members *call)
     }
     call->members = r->told;
     call->members_count = r->membership->count;
+    call->hash = membership_hash(r->membership);
 }
 
 /* --- asking --- */

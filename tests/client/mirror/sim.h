@@ -74,7 +74,9 @@ enum sim_method {
     SIM_STATUS,
     SIM_MEMBERS,
     SIM_AUTHENTICATE,
-    SIM_MOUNT_RANGE
+    SIM_MOUNT_RANGE,
+    SIM_BEATS,
+    SIM_METHODS
 };
 
 struct sim_stream {
@@ -95,6 +97,8 @@ struct sim_stream {
     } watchers[SIM_WATCHERS_MAX];
     int64_t watcher_ids;
     bool wants_progress;
+    int64_t beat_period_ns, beat_due_ns; /* 0: no beats were requested */
+    uint64_t beat_hash;                  /* of the last status */
 };
 
 struct sim {
@@ -108,6 +112,11 @@ struct sim {
     size_t native_count; /* this many endpoints, from the first, run 0.3.0 */
     bool has_faults;     /* faults are being injected now */
     size_t endpoints_count;
+
+    size_t beats_count; /* this many native endpoints also send beats */
+    enum { SIM_BEATS_SENT, SIM_BEATS_HELD, SIM_BEATS_REFUSED } beats_fault;
+    unsigned member_changes;
+    unsigned calls[SIM_METHODS]; /* the requests that were served */
 
     /* Range leases, all of which cover every key. */
     bool has_leases;

@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "lib/base/hmap.h"
 #include "lib/proto/extension.h"
 #include "lib/proto/kv_request.h"
 #include "lib/proto/kv_response.h"
@@ -18,7 +19,8 @@ static const char *const paths[] = {
     [SIM_STATUS] = "/etcdserverpb.Maintenance/Status",
     [SIM_MEMBERS] = "/etcdserverpb.Cluster/MemberList",
     [SIM_AUTHENTICATE] = "/etcdserverpb.Auth/Authenticate",
-    [SIM_MOUNT_RANGE] = "/keelfspb.Mount/Range"};
+    [SIM_MOUNT_RANGE] = "/keelfspb.Mount/Range",
+    [SIM_BEATS] = "/keelfspb.Mount/Beats"};
 
 /* Returns true if the server should send a well-formed but wrong response. */
 static bool lies(void)
@@ -44,6 +46,13 @@ static bool is_native(const struct sim_stream *s)
     return (size_t)(s->conn->endpoint - sim.endpoints) < sim.native_count;
 }
 
+/* Returns 0 if the endpoint has no beats. */
+static uint64_t members_hash(const struct sim_stream *s)
+{
+    const size_t index = (size_t)(s->conn->endpoint - sim.endpoints);
+    return is_native(s) && index < sim.beats_count ? 1 + sim.member_changes : 0;
+}
+
 /* --- responses --- */
 
 static nghttp2_nv field(const char *name, const char *value)
@@ -61,7 +70,9 @@ static void finish(struct sim_stream *s, enum status st)
 /* Frees the message. */
 static void respond(struct sim_stream *s, struct buf *message)
 {
-    sim_maybe_garble(message, 12);
+    if (message->size > 0) {
+        sim_maybe_garble(message, 12);
+    }
     buf_append_byte(&s->delayed, 0);
     for (int shift = 24; shift >= 0; shift -= 8) {
         buf_append_byte(&s->delayed, (uint8_t)(message->size >> shift));
@@ -286,7 +297,8 @@ static void serve_other(const struct sim_stream *s, struct bytes request,
     if (s->method == SIM_KEEPALIVE) {
         wire_add_number(to, 2, field_of(request, 1).value);
         wire_add_number(to, 3, 10);
-    } else if (s->method == SIM_STATUS) {
+    } else if (s->method == SIM_STATUS || s->method == SIM_BEATS) {
+        wire_add_number(to, EXTENSION_MEMBERS_HASH, members_hash(s));
         wire_add_number(to, 4, has_leader(s));
         wire_add_number(to, EXTENSION, !sim.is_etcd);
         wire_add_number(to, EXTENSION_REQUEST_MAX, is_native(s) ? 1 << 20 : 0);
@@ -295,6 +307,7 @@ static void serve_other(const struct sim_stream *s, struct bytes request,
         wire_add_number(to, 1, 1);
         wire_add_text(to, 2, "sim");
         wire_end(to, member);
+        wire_add_number(to, EXTENSION_MEMBERS_HASH, members_hash(s));
     } else {
         char token[16];
         (void)snprintf(token, sizeof token, "%u", sim.token);
@@ -302,8 +315,48 @@ static void serve_other(const struct sim_stream *s, struct bytes request,
     }
 }
 
+static void begin_beats(struct sim_stream *s, struct bytes request)
+{
+    sim_check(members_hash(s) != 0 || sim.has_garbage,
+              "an old server was asked for beats");
+    list_each (at, &s->conn->streams) {
+        const struct sim_stream *other =
+            container_of(at, struct sim_stream, link);
+        sim_check(other->beat_period_ns == 0 || other->code >= 0 ||
+                      sim.has_garbage,
+                  "a connection has two streams of beats");
+    }
+    s->beat_period_ns =
+        (int64_t)wire_number(request, EXTENSION_BEAT_SECONDS) * 1000 * MS;
+    s->beat_due_ns = sim.now_ns + sim_below(s->beat_period_ns);
+}
+
+static void send_beat(struct sim_stream *s)
+{
+    if (sim.beats_fault == SIM_BEATS_REFUSED) {
+        finish(s, ST_UNSUPPORTED);
+    } else if (sim.has_user && s->token != sim.token) {
+        finish(s, ST_AUTH_TOKEN);
+    } else if (sim.beats_fault == SIM_BEATS_SENT) {
+        struct buf status = {0};
+        serve_other(s, BYTES_NONE, &status);
+        const uint64_t hash = hash_bytes(buf_bytes(&status), 0);
+        if (hash == s->beat_hash) {
+            buf_clear(&status);
+        }
+        s->beat_hash = hash;
+        respond(s, &status);
+    }
+    s->beat_due_ns = sim.now_ns + s->beat_period_ns;
+}
+
 static void serve(struct sim_stream *s, struct bytes request)
 {
+    sim.calls[s->method]++;
+    if (s->method == SIM_BEATS) {
+        begin_beats(s, request);
+        return;
+    }
     struct buf response = {0};
     enum status st = ST_OK;
     const bool is_local = s->method == SIM_STATUS || s->method == SIM_MEMBERS;
@@ -380,6 +433,10 @@ static void step(void *arg)
         return;
     }
     serve_input(s);
+    const bool has_beats = s->beat_period_ns > 0 && !s->is_closed;
+    if (has_beats && s->code < 0 && s->beat_due_ns <= sim.now_ns) {
+        send_beat(s);
+    }
     if (s->method == SIM_WATCH && s->code < 0 && !has_leader(s)) {
         finish(s, ST_NO_LEADER);
     }
@@ -404,6 +461,10 @@ static void step(void *arg)
         finish(s, ST_IO);
     } else {
         release(s);
+    }
+    if (has_beats && s->code < 0) {
+        const int64_t left_ns = s->beat_due_ns - sim.now_ns;
+        sim_wake(s->timer, left_ns > 0 ? left_ns : 0);
     }
     sim_conn_send(s->conn);
 }

@@ -430,6 +430,7 @@ static void begin_cluster(uint64_t seed)
     sim.has_faults = true;
     sim.endpoints_count = 1 + (size_t)sim_below(SIM_ENDPOINTS_MAX);
     sim.native_count = sim.is_etcd ? 0 : (size_t)sim_below(5);
+    sim.beats_count = seed % 4;
     sim.has_leases =
         sim.native_count > 0 && !sim.has_restores && !sim.has_garbage;
     list_init(&sim.conns);
