@@ -10,6 +10,7 @@
 #include "lib/base/comma_list.h"
 #include "lib/base/text.h"
 #include "lib/kv/prefix.h"
+#include "store/auth_state.h"
 
 struct permissions {
     struct arena arena;
@@ -100,6 +101,18 @@ bool access_allows_writing(const struct buf *access, struct bytes key)
     }
     arena_fini(&p.arena);
     return allows;
+}
+
+size_t access_size(const struct buf *access)
+{
+    struct permissions p = {0};
+    scoped_buf encoded = {0};
+    derive(access, &p);
+    auth_write_role(&(struct auth_role){.permissions = p.list,
+                                        .permissions_count = p.count},
+                    &encoded);
+    arena_fini(&p.arena);
+    return encoded.size;
 }
 
 enum status access_apply(struct agent *a, const char *user, const char *role,

@@ -246,26 +246,32 @@ enum status operation_rotate_begin(struct agent *a, struct operation *op)
     return st;
 }
 
+struct pending_machines {
+    int64_t generation;
+    struct buf machines, trusting;
+};
+
+static void note_pending(void *arg, const char *id, const struct buf *record)
+{
+    struct pending_machines *p = arg;
+    if (fields_number(record, "generation") < p->generation) {
+        buf_printf(&p->machines, " %s (%s)", fields_get(record, "name"), id);
+    } else if (fields_number(record, "oldest") < p->generation &&
+               !fields_has(record, "oldest", "")) {
+        buf_printf(&p->trusting, " %s (%s)", fields_get(record, "name"), id);
+    }
+}
+
 /* Sets the fields "machines" and "clients" to the machines and users whose
  * certificates are from an older CA than `generation`. Sets "trusting" to the
  * members that use the new CA, but still trust an older one. */
 static enum status list_pending(struct agent *a, int64_t generation,
                                 struct buf *to)
 {
-    struct buf ids = {0}, record = {0};
-    struct buf machines = {0}, trusting = {0}, clients = {0};
-    enum status st = registry_list(a->registry, RECORD_MACHINE, &ids);
-    registry_each (id, &ids) {
-        if (st == ST_OK) {
-            st = registry_get(a->registry, RECORD_MACHINE, id, &record, NULL);
-        }
-        if (fields_number(&record, "generation") < generation) {
-            buf_printf(&machines, " %s (%s)", fields_get(&record, "name"), id);
-        } else if (fields_number(&record, "oldest") < generation &&
-                   !fields_has(&record, "oldest", "")) {
-            buf_printf(&trusting, " %s (%s)", fields_get(&record, "name"), id);
-        }
-    }
+    struct buf ids = {0}, record = {0}, clients = {0};
+    struct pending_machines pending = {.generation = generation};
+    enum status st =
+        registry_visit(a->registry, RECORD_MACHINE, note_pending, &pending);
     if (st == ST_OK) {
         st = registry_list(a->registry, RECORD_CLIENT, &ids);
     }
@@ -282,10 +288,11 @@ static enum status list_pending(struct agent *a, int64_t generation,
             buf_printf(&clients, " %s", user);
         }
     }
-    fields_set(to, "machines", buf_text(&machines));
-    fields_set(to, "trusting", buf_text(&trusting));
+    fields_set(to, "machines", buf_text(&pending.machines));
+    fields_set(to, "trusting", buf_text(&pending.trusting));
     fields_set(to, "clients", buf_text(&clients));
-    struct buf *const all[] = {&ids, &record, &machines, &trusting, &clients};
+    struct buf *const all[] = {&ids, &record, &pending.machines,
+                               &pending.trusting, &clients};
     for (size_t i = 0; i < count_of(all); i++) {
         buf_fini(all[i]);
     }

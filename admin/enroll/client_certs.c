@@ -44,28 +44,32 @@ void clients_note_issue(int64_t generation, struct operation *op,
     fields_set_number(record, "expires", later(end_s, last_s));
 }
 
-static bool trusts_earlier_ca(const struct agent *a, const struct buf *record)
+/* `oldest` is the generation of the oldest trusted CA. */
+static bool trusts_earlier_ca(int64_t oldest, const struct buf *record)
 {
-    return pki_ca_oldest(a->ca) < fields_number(record, "generation");
+    return oldest < fields_number(record, "generation");
+}
+
+static bool has_valid_cert(int64_t oldest, const struct buf *record)
+{
+    return fields_number(record, "expires") > pki_now_s() ||
+           (trusts_earlier_ca(oldest, record) &&
+            fields_number(record, "earlier") > pki_now_s());
 }
 
 bool clients_has_valid_cert(const struct agent *a, const struct buf *record)
 {
-    return fields_number(record, "expires") > pki_now_s() ||
-           (trusts_earlier_ca(a, record) &&
-            fields_number(record, "earlier") > pki_now_s());
+    return has_valid_cert(pki_ca_oldest(a->ca), record);
 }
 
 /* Whether `name` is the record or role of a user that was deleted, and whose
  * certificates have all expired. */
-static bool is_obsolete(const struct agent *a, const struct auth_state *all,
+static bool is_obsolete(int64_t oldest, const struct auth_state *all,
                         struct bytes name)
 {
-    bool exists = true;
-    if (bytes_starts_with(name, bytes_of(RECORD_CLIENT))) {
-        (void)auth_find_user(all, bytes_after(name, strlen(RECORD_CLIENT)),
-                             &exists);
-    }
+    bool exists;
+    (void)auth_find_user(all, bytes_after(name, strlen(RECORD_CLIENT)),
+                         &exists);
     if (exists) {
         return false;
     }
@@ -73,9 +77,9 @@ static bool is_obsolete(const struct agent *a, const struct auth_state *all,
     scoped_buf record = {0};
     buf_append(&record, exists ? all->users[at].secret : BYTES_NONE);
     /* A record of 0.5.0 says nothing about certificates from earlier CAs. */
-    const bool is_needed =
-        clients_has_valid_cert(a, &record) ||
-        (trusts_earlier_ca(a, &record) && fields_has(&record, "earlier", ""));
+    const bool is_needed = has_valid_cert(oldest, &record) ||
+                           (trusts_earlier_ca(oldest, &record) &&
+                            fields_has(&record, "earlier", ""));
     return !is_needed;
 }
 
@@ -89,43 +93,51 @@ static bool is_granted(const struct auth_state *all, struct bytes role)
     return false;
 }
 
-static bool find_deletion(const struct agent *a, const struct auth_state *all,
-                          struct auth_spec *ret)
+/* Writes the operation (one byte) and the name for a deletion, if one is due.
+ */
+static void find_deletion(const struct auth_state *all, int64_t oldest,
+                          struct buf *to)
 {
-    for (size_t i = 0; i < all->roles_count; i++) {
+    const struct bytes prefix = bytes_of(RECORD_CLIENT);
+    bool found;
+    for (size_t i = auth_find_role(all, prefix, &found);
+         i < all->roles_count && bytes_starts_with(all->roles[i].name, prefix);
+         i++) {
         const struct bytes name = all->roles[i].name;
-        if (is_obsolete(a, all, name) && !is_granted(all, name)) {
-            *ret = (struct auth_spec){.op = AUTH_ROLE_DELETE, .role = name};
-            return true;
+        if (is_obsolete(oldest, all, name) && !is_granted(all, name)) {
+            buf_append_byte(to, AUTH_ROLE_DELETE);
+            buf_append(to, name);
+            return;
         }
     }
-    for (size_t i = 0; i < all->users_count; i++) {
+    for (size_t i = auth_find_user(all, prefix, &found);
+         i < all->users_count && bytes_starts_with(all->users[i].name, prefix);
+         i++) {
         const struct bytes name = all->users[i].name;
-        if (is_obsolete(a, all, name)) {
-            *ret = (struct auth_spec){.op = AUTH_USER_DELETE, .user = name};
-            return true;
+        if (is_obsolete(oldest, all, name)) {
+            buf_append_byte(to, AUTH_USER_DELETE);
+            buf_append(to, name);
+            return;
         }
     }
-    return false;
 }
 
 /* The users are read again before each deletion, because another member may be
  * creating one of them. */
 enum status clients_purge(struct agent *a)
 {
-    scoped_buf encoded = {0};
+    scoped_buf found = {0};
     enum status st = ST_OK;
-    bool is_found = true;
-    for (int i = 0; st == ST_OK && is_found && i < DELETIONS_MAX; i++) {
-        struct auth_state all;
-        struct auth_spec deletion;
-        st = registry_copy_auth(a->registry, &encoded);
-        is_found = auth_state_read(buf_bytes(&encoded), &all) &&
-                   find_deletion(a, &all, &deletion);
-        if (is_found) {
-            st = registry_ensure(a->registry, &deletion);
+    for (int i = 0; st == ST_OK && i < DELETIONS_MAX; i++) {
+        st = registry_inspect(a->registry, find_deletion, pki_ca_oldest(a->ca),
+                              &found);
+        if (found.size == 0) {
+            break;
         }
-        arena_fini(&all.arena);
+        const struct bytes name = bytes_after(buf_bytes(&found), 1);
+        st = registry_ensure(
+            a->registry, &(struct auth_spec){
+                             .op = found.data[0], .user = name, .role = name});
     }
     return st;
 }

@@ -43,8 +43,13 @@ enum status registry_status(struct registry *r,
 enum status registry_get(struct registry *r, const char *prefix, const char *id,
                          struct buf *ret, bool *ret_is_root) MUST_USE;
 
-/* Copies node_auth_record(). *ret is empty after an error. */
-enum status registry_copy_auth(struct registry *r, struct buf *ret) MUST_USE;
+/* Runs `inspect` on the loop, and copies its output to *ret, which is empty
+ * after an error. */
+struct auth_state;
+typedef void registry_inspector(const struct auth_state *all, int64_t arg,
+                                struct buf *to);
+enum status registry_inspect(struct registry *r, registry_inspector *inspect,
+                             int64_t arg, struct buf *ret) MUST_USE;
 
 /* Passes the state of the CA to the backup scheduler, through
  * node_note_ca(). */
@@ -87,6 +92,18 @@ typedef bool registry_filter(const struct buf *record, const void *arg);
 enum status registry_select(struct registry *r, const char *prefix,
                             registry_filter *is_wanted, const void *arg,
                             struct buf *ret) MUST_USE;
+/* Like registry_list(), but passes each record to `visit`, which must not use
+ * the registry. */
+typedef void registry_visitor(void *arg, const char *id,
+                              const struct buf *record);
+enum status registry_visit(struct registry *r, const char *prefix,
+                           registry_visitor *visit, void *arg) MUST_USE;
+/* Like registry_select() for machines, but reads only those whose field `name`
+ * has that value, or any value if it is NULL. It appends their IDs, sorted by
+ * value first. The field must be indexed (store/auth_index.c). */
+enum status registry_find(struct registry *r, const char *name,
+                          const char *value, registry_filter *is_wanted,
+                          const void *arg, struct buf *to) MUST_USE;
 /* Lists the machines that are members. */
 enum status registry_list_members(struct registry *r, struct buf *ret) MUST_USE;
 
@@ -100,6 +117,13 @@ enum status registry_permissions(struct registry *r, const char *role,
                                  struct arena *arena,
                                  struct auth_permission **ret,
                                  size_t *ret_count) MUST_USE;
+
+/* Keeps a join from running out of room after its first step. The next record
+ * is created only if another `size_bytes` fit below the limit on users and
+ * roles; 0 skips that check. Later changes may use the reserve, until
+ * registry_end_join(). */
+void registry_begin_join(struct registry *r, size_t size_bytes);
+void registry_end_join(struct registry *r);
 
 /* Creates a record. Returns ST_USER_EXISTS if it exists already. */
 enum status registry_create(struct registry *r, const char *prefix,

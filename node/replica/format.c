@@ -2,8 +2,12 @@
  *
  * A format takes effect with the first command that is proposed while every
  * member is connected and supports it. From then on the format is recorded in
- * the store, and stays in effect even while members are disconnected. */
+ * the store, and stays in effect even while members are disconnected.
+ *
+ * AUTH_LARGE_FORMAT also waits for a change of users that needs it (auth.c), so
+ * that smaller clusters can go back to a release without it. */
 
+#include "lib/kv/auth_limits.h"
 #include "node/replica/members/membership.h"
 #include "node/replica/replica_internal.h"
 
@@ -14,12 +18,12 @@ unsigned replica_peer_version(const struct replica *r, uint64_t member)
                : r->options.peer_version(r->options.host, member);
 }
 
-uint8_t replica_format(const struct replica *r)
+uint8_t replica_format_up_to(const struct replica *r, unsigned highest)
 {
     const unsigned stored = store_format(r->store);
     const unsigned lowest =
         stored > REPLICA_FORMAT_MIN ? stored : REPLICA_FORMAT_MIN;
-    unsigned format = STORE_FORMAT_MAX;
+    unsigned format = highest;
     for (size_t i = 0; i < r->membership->count && format > lowest; i++) {
         const uint64_t id = r->membership->members[i].id;
         if (id != r->options.member_id) {
@@ -28,4 +32,9 @@ uint8_t replica_format(const struct replica *r)
         }
     }
     return (uint8_t)(format > lowest ? format : lowest);
+}
+
+uint8_t replica_format(const struct replica *r)
+{
+    return replica_format_up_to(r, AUTH_LARGE_FORMAT - 1);
 }

@@ -22,11 +22,15 @@ FAKE(registry_select);
 FAKE(registry_list_members);
 FAKE(registry_members);
 FAKE(registry_delete);
-FAKE(registry_copy_auth);
+FAKE(registry_inspect);
 
 /* There are no clients whose records could be purged. */
-enum status fake_registry_copy_auth(struct registry *r, struct buf *ret)
+enum status fake_registry_inspect(struct registry *r,
+                                  registry_inspector *inspect, int64_t arg,
+                                  struct buf *ret)
 {
+    (void)inspect;
+    (void)arg;
     (void)r;
     buf_clear(ret);
     return ST_OK;

@@ -10,6 +10,7 @@
 
 #include "lib/base/codec.h"
 #include "lib/base/must.h"
+#include "lib/base/prng.h"
 #include "lib/kv/author.h"
 #include "lib/kv/locks.h"
 #include "store/auth_state.h"
@@ -419,6 +420,104 @@ TEST(auth, a_record_is_read_whole_or_not_at_all)
     buf_append_byte(&record, 0);
     EXPECT(!store_auth_is_valid(buf_bytes(&record)));
     buf_fini(&record);
+    rig_end(&r);
+}
+
+static enum status add_in_format(struct rig *r, uint8_t format, int number)
+{
+    static const uint8_t secret[(size_t)1 << 19];
+    char name[16];
+    scoped_buf command = {0};
+    (void)snprintf(name, sizeof name, "u%d", number);
+    store_encode_auth(&(struct store_stamp){.format = format},
+                      &(struct auth_spec){.op = AUTH_USER_ADD,
+                                          .user = bytes_of(name),
+                                          .secret = {secret, sizeof secret}},
+                      0, &command);
+    return apply(r, &command);
+}
+
+/* Danger: a replay accepts a user that 0.10.0 refused. */
+TEST(auth, an_entry_has_the_size_limit_of_its_own_format)
+{
+    struct rig r;
+    rig_begin(&r);
+    EXPECT_INT(add_in_format(&r, 7, 1), ST_OK);
+    EXPECT_INT(add_in_format(&r, 7, 2), ST_TOO_LARGE);
+    EXPECT_INT(add_in_format(&r, 8, 2), ST_OK);
+    EXPECT_INT(add_in_format(&r, 7, 3), ST_TOO_LARGE);
+    for (int i = 3; i < 16; i++) {
+        EXPECT_INT(add_in_format(&r, 8, i), ST_OK);
+    }
+    EXPECT_INT(add_in_format(&r, 8, 16), ST_TOO_LARGE);
+    rig_end(&r);
+}
+
+static void note_name(void *names, const struct auth_user *user)
+{
+    buf_append(names, user->name);
+}
+
+static void expect_same_users(struct rig *r, const struct auth_state *wanted)
+{
+    const struct auth_state *got = store_users(r->store);
+    scoped_buf found = {0}, named = {0};
+    auth_index_find(got, (struct bytes){(const uint8_t *)"name=a", 7},
+                    note_name, &found);
+    for (size_t i = 0; i < wanted->users_count; i++) {
+        const struct auth_user *u = &wanted->users[i];
+        if (bytes_starts_with(u->secret,
+                              (struct bytes){(const uint8_t *)"name=a", 7})) {
+            buf_append(&named, u->name);
+        }
+        bool may_read = false;
+        for (size_t j = 0; j < wanted->roles_count; j++) {
+            may_read |= auth_has_role(u, wanted->roles[j].name) &&
+                        wanted->roles[j].permissions_count > 0;
+        }
+        const struct kv_caller caller = {u->name, got->revision};
+        EXPECT_INT(store_allows(r->store, &caller, AUTH_READ,
+                                &(struct kv_keys){.key = bytes_of("k")}),
+                   may_read || auth_is_root(u) ? ST_OK : ST_DENIED);
+    }
+    EXPECT_TEXT(buf_text(&found), buf_text(&named));
+}
+
+/* Danger: the size, the index or a user's cached rights miss a change, so that
+ * members differ by when they last decoded the record. */
+TEST(auth, changes_in_place_agree_with_the_encoded_record)
+{
+    static const enum auth_op ops[] = {
+        AUTH_USER_ADD,    AUTH_USER_DELETE, AUTH_USER_PASSWORD, AUTH_USER_GRANT,
+        AUTH_USER_GRANT,  AUTH_USER_REVOKE, AUTH_ROLE_ADD,      AUTH_ROLE_ADD,
+        AUTH_ROLE_DELETE, AUTH_ROLE_GRANT,  AUTH_ROLE_REVOKE};
+    static const char secrets[][2000] = {"name=a", "name=ab", "name=a\0name=a",
+                                         ""};
+    struct prng prng;
+    struct rig r;
+    prng_init(&prng, 1);
+    begin(&r);
+    for (int i = 0; i < 4000; i++) {
+        char user[32], role[8];
+        (void)snprintf(user, sizeof user, AUTH_MACHINE_PREFIX "%d",
+                       (int)prng_below(&prng, 6));
+        (void)snprintf(role, sizeof role, "r%d", (int)prng_below(&prng, 3));
+        const char *secret = secrets[prng_below(&prng, count_of(secrets))];
+        (void)change(&r, NULL,
+                     (struct auth_spec){
+                         .op = ops[prng_below(&prng, count_of(ops))],
+                         .user = bytes_of(user),
+                         .role = bytes_of(role),
+                         .secret = {(const uint8_t *)secret, sizeof secrets[0]},
+                         .permission = {AUTH_READ, {.key = bytes_of("k")}}});
+        struct auth_state decoded;
+        const struct bytes record = store_record(r.store, "auth");
+        EXPECT_INT(store_users(r.store)->size_bytes, record.size);
+        EXPECT(auth_state_read(record, &decoded));
+        expect_same_users(&r, &decoded);
+        arena_fini(&decoded.arena);
+    }
+    EXPECT(store_users(r.store)->arena.asked_bytes < 400 << 10);
     rig_end(&r);
 }
 

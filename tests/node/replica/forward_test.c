@@ -471,9 +471,10 @@ TEST(forward, a_format_starts_once_every_member_supports_it)
     EXPECT_INT(format_after_write(&r, "/a"), 3); /* the format of 0.3.0 */
     for (unsigned version = 3; version <= STORE_FORMAT_MAX; version++) {
         r.versions_behind = STORE_FORMAT_MAX - version;
-        EXPECT_INT(format_after_write(&r, "/a"), version);
+        EXPECT_INT(format_after_write(&r, "/a"),
+                   version < 7 ? version : 7); /* 8 is only for many users */
     }
     r.versions_behind = STORE_FORMAT_MAX;
-    EXPECT_INT(replica_format(r.replica), STORE_FORMAT_MAX);
+    EXPECT_INT(replica_format(r.replica), 7);
     rig_end(&r);
 }

@@ -143,11 +143,11 @@ def members_and_the_ca_can_be_replaced_when_users_and_roles_are_full(base):
             count += 1
     shown(n1, "users_nearly_full")
     for token in tokens:
-        contains(web.set_up("join", n1.address, token, "--mount-only", status=1), "limit of 1 MiB")
+        contains(web.set_up("join", n1.address, token, "--mount-only", status=1), "limit of 8 MiB")
     expect_equal(len(json.loads(n1.run("machine", "list", "-w", "json"))["machines"]), 1, "machines after refused joins")
     n2.join(n1, n1.token())
     n2.run("ca", "rotate")
-    contains(n2.run("token", "create", "--mount-only", status=1), "limit of 1 MiB")
+    contains(n2.run("token", "create", "--mount-only", status=1), "limit of 8 MiB")
     n2.run("user", "add", "bob", "--no-password", status=1)
     n2.run("user", "passwd", "alice", "--interactive=false", input="other\n")
     n2.run("user", "delete", "alice")
