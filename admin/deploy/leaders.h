@@ -21,6 +21,11 @@
  * last made this machine hand over. */
 #define LEADERS_STATE "/run/keelfs-leader/"
 #define LEADERS_ENDED "ended"
+/* cmd/discovery/README.md describes these local files. */
+#define LEADERS_WORKING       "working"
+#define LEADERS_STANDBY_LINKS "/run/keelfs-standby"
+#define LEADERS_GUARD_DIR     "/etc/systemd/system.attached"
+#define LEADERS_GUARD         "keelfs-leader.conf"
 
 struct leaders *leaders_new(struct loop *loop, struct kv *kv);
 void leaders_stop(struct leaders *l);

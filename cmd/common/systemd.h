@@ -17,6 +17,7 @@
 #define UNIT_QUEUED      "Waiting for the lock"
 #define UNIT_LEADING     "Leading"
 #define UNIT_PAUSING     "Pausing after a failure"
+#define UNIT_WORKING     "Working" /* a registration or a rendered file */
 #define UNIT_REDEPLOY    " is missing; deploy it again" /* after a path */
 
 struct notify;

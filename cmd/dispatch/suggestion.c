@@ -51,8 +51,8 @@ static const struct {
     {"web,gui,dashboard", "did you mean 'ui'?"},
     {"login", "use sudo, or give each command --user, or --cert and --key"},
     {"unlock", "a lock is released when the 'keelfs lock' that holds it ends"},
-    {"unregister,deregister",
-     "a key is removed when the 'keelfs register' that keeps it ends"},
+    {"unregister,deregister", "did you mean 'disable registration'? Otherwise "
+                              "end the 'keelfs register' that keeps the key."},
     {"undeploy", "did you mean 'agent remove'? To return to an earlier "
                  "release, use 'deploy --release'."}};
 
@@ -60,7 +60,7 @@ static const struct {
 static const struct {
     const char *typed, *for_member, *for_mount;
 } service_attempts[] = {
-    {"stop,restart,reload,enable,disable,shutdown",
+    {"stop,restart,reload,shutdown",
      "systemctl controls the service, as in 'systemctl restart keelfs'",
      "systemctl controls the service, as in 'systemctl restart keelfs-mount'"},
     {"logs",

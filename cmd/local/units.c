@@ -1,6 +1,7 @@
 #include "cmd/local/units.h"
 
 #include <errno.h>
+#include <fnmatch.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -9,6 +10,7 @@
 #include "lib/base/text.h"
 #include "lib/pki/records.h"
 
+#define NAME_SIZE_MAX 200
 /* After this many automatic restarts, a unit must prove that it stays up. */
 #define RESTARTS_MIN 2
 #define STEADY_US    INT64_C(10000000)
@@ -62,7 +64,7 @@ bool units_read(struct arena *arena, const struct buf *names, struct units *ret)
         "LoadState,NRestarts,Type,RemainAfterExit,TriggeredBy,Environment,"
         "EnvironmentFiles,ExecStart,ExecMainStatus,ConsistsOf,Job,"
         "CanReload,Restart,DefaultDependencies,ControlGroup,FragmentPath,"
-        "SourcePath,"
+        "SourcePath,RequiredBy,BoundBy,"
         "ExecMainExitTimestampMonotonic,"
         "InactiveExitTimestampMonotonic,ActiveEnterTimestampMonotonic,"
         "ActiveExitTimestampMonotonic,StateChangeTimestampMonotonic";
@@ -79,6 +81,28 @@ bool units_read(struct arena *arena, const struct buf *names, struct units *ret)
     const bool is_read = child_capture(words, &output);
     *ret = is_read ? split(arena, buf_bytes(&output)) : (struct units){0};
     return is_read;
+}
+
+const struct buf *unit_read_one(struct arena *arena, const char *name)
+{
+    scoped_buf names = {0};
+    struct units found;
+    buf_puts(&names, name);
+    buf_append_byte(&names, 0);
+    return units_read(arena, &names, &found) && found.count == 1 ? found.all
+                                                                 : NULL;
+}
+
+bool unit_parse_name(const char *word, struct buf *ret)
+{
+    buf_puts(ret, word);
+    if (fnmatch("?*.service", word, 0) == 0) {
+        ret->size -= strlen(".service");
+    }
+    return ret->size <= NAME_SIZE_MAX &&
+           fnmatch("[[:alnum:]]*([[:alnum:]:_.@\\\\-])", buf_text(ret),
+                   FNM_EXTMATCH) == 0 &&
+           ret->data[ret->size - 1] != '@';
 }
 
 /* Returns whichever of two messages systemd has logged last about the unit, or

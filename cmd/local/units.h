@@ -14,6 +14,11 @@ struct units {
  * are named keep their order. Returns false if systemd does not respond. */
 bool units_read(struct arena *arena, const struct buf *names,
                 struct units *ret);
+/* Reads one unit. Returns NULL if systemd does not respond. */
+const struct buf *unit_read_one(struct arena *arena, const char *name);
+/* Sets the empty `ret` to a service's name without ".service". Returns false if
+ * the word is no such name. */
+bool unit_parse_name(const char *word, struct buf *ret);
 
 enum unit_state {
     UNIT_RUNNING,

@@ -88,3 +88,14 @@
         name: "{{ 'keelfs' if is_member else 'keelfs-mount' }}"
         enabled: true
         state: started
+
+- name: Elect the services in each host's list keelfs_elections
+  hosts: keelfs_members:keelfs_mounts
+  gather_facts: false
+  tasks:
+    - name: Run keelfs enable
+      ansible.builtin.command:
+        argv: [keelfs, enable, election, "{{ item }}"]
+      loop: "{{ keelfs_elections | default([]) }}"
+      register: keelfs_enable
+      changed_when: "'already enabled' not in keelfs_enable.stdout"

@@ -163,12 +163,12 @@ def no_command_ignores_its_endpoints(_):
     nowhere = "127.0.0.1:%d" % joined.three_ports()
     words = {"lock": ["l"], "txn": [], "user add": ["u:p"], "user passwd": ["u", "--interactive=false"],
              "auth disable": [], "snapshot restore": ["none"], "guard": [], "csi": [], "keep": [], "mount": [], "join": [],
-             "init": ["x"], "share": [], "sharing": [],  # their examples would change the host
+             "init": ["x"], "share": [], "sharing": [], "disable": [],  # their examples would change the host
              "restore": [], "make-mirror": [nowhere], "deploy": ["app", "--status", "--command-timeout=1s"],
              "render": ["/a/", "--to=f", "--each={name}", "--once", "--command-timeout=1s"]}
-    # The server refuses the flag. The tests of the agents and of register give it. Only systemd runs `leader`.
+    # The server refuses the flag. The tests of the agents, enable and register give it. Only systemd runs `leader`.
     names = [name for name in all_commands()
-             if name not in ("server", "register", "leader") and not name.startswith("agent ")]
+             if name not in ("server", "register", "leader", "enable") and not name.startswith("agent ")]
 
     def attempt(name):
         example = shlex.split(help_of(*name.split()).splitlines()[0])[2 + len(name.split()):]

@@ -41,8 +41,8 @@ STANDALONE = {"server", "snapshot status", "snapshot restore", "version", "compl
 # Only systemd units and containers run these.
 INTERNAL = {"start", "agent run", "guard", "leader", "csi", "keep", "cluster create", "cluster restore", "machine replace",
             "sharing"}
-# This acts on the host's own systemd, so share_trial_test.py makes its mistakes on a machine that boots.
-ON_THE_HOST = {"share"}
+# These act on the host's own systemd, so share_trial_test.py and enable_test.py make their mistakes on a machine that boots.
+ON_THE_HOST = {"share", "enable", "disable"}
 # These need root, but no running cluster.
 SETUP = {"init", "join", "restore", "recover", "install", "move", "agent remove"}
 

@@ -61,19 +61,18 @@ def the_service_answers_after_each_crashing_release(base):
 def the_recipe_for_haproxy_works_as_written(base):
     m = machine_with_app(base)
     page = pathlib.Path(TOP, "docs/guides/DISCOVERY.md").read_text().split("### haproxy")[1]
-    settings = textwrap.dedent(re.search(r"(?:^    .*\n)+", page, re.M)[0])
+    steps = textwrap.dedent(re.search(r"(?:^    .*\n)+", page, re.M)[0])
     script = pathlib.Path(TOP, "examples/haproxy/web.sh").read_text()
     say(m, "systemctl -q enable --now haproxy")  # as its package does
     say(m, "systemd-run -q sh /root/good/app.sh; echo '%s' >>/etc/default/haproxy" %
         re.search(r"`(EXTRAOPTS.*?)`", page)[1])
-    m.put("/etc/keelfs/render/web.env", settings)
     m.put("/etc/haproxy/web.sh", script)
-    say(m, "chmod +x /etc/haproxy/web.sh && " + " && ".join(re.findall(r"`((?:mkdir|systemctl) .*?)`", page)))
+    say(m, "set -e; PATH=/usr/local/bin:$PATH; chmod +x /etc/haproxy/web.sh\n" + steps)
     eventually(m, "systemctl status keelfs-render@web | grep 'Status.*0 usable keys'")
     pid = main_pid(m, "keelfs-render@web")
     say(m, "kill -HUP %s && keelfs put /services/web/typo 127.0.0.1:80800 && keelfs put /services/web/a 127.0.0.1:8080" % pid)
     eventually(m, "curl -fs localhost | grep -x good")
-    eventually(m, "! systemctl status keelfs-render@web | grep Status:")
+    eventually(m, "systemctl status keelfs-render@web | grep 'Status.*Working'")
     expect_equal(main_pid(m, "keelfs-render@web"), pid)
 
 

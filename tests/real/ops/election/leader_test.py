@@ -363,7 +363,7 @@ def a_unit_that_only_groups_others_is_refused(base):
     eventually(m, "journalctl | grep 'only groups other units'")
     advice = re.search(r"only groups other units .*?: (.*)", m.run("journalctl -o cat"))[1]
     say(m, "systemctl is-active db@17-main")
-    say(m, advice)
+    say(m, "PATH=/usr/local/bin:$PATH; " + advice)
     say(m, "! systemctl is-enabled keelfs-leader@db")
     say(m, "systemctl show -P ActiveState keelfs-leader@db | grep -Ex 'inactive|failed'")
     say(m, "systemctl is-enabled keelfs-leader@db@17-main && systemctl is-active keelfs-leader@db@17-main")

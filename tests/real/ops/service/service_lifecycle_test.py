@@ -124,7 +124,7 @@ def traps_are_warnings_in_the_journal(base):
     m.put("/etc/keelfs/leader/app.env", "KIND=Daemon\n")
     say(m, OTHER_GROUP)
     say(m, "systemctl -q enable --now app.timer keelfs-share@app && systemctl -q enable --now keelfs-leader@app")
-    for text in WRONG_GROUP, "^Warning: app.timer has a random delay", "KIND=daemon", "KIND is .Daemon":
+    for text in WRONG_GROUP, "^Warning: app.timer has a random delay", "with --kind daemon", "KIND is .Daemon":
         await_warning(m, text)
     say(m, "! %s status >/dev/null && chgrp daemon /etc/app/key" % KEELFS)  # the wrong group is a warning there too
     eventually(m, "set -o pipefail; %s status | grep 'waits for its timer.*KIND=daemon'" % KEELFS)

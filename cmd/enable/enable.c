@@ -1,0 +1,344 @@
+/* `keelfs enable` and `keelfs disable`. */
+
+#include <fcntl.h>
+#include <glob.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "admin/deploy/leaders.h"
+#include "cmd/common/child.h"
+#include "cmd/ctl/message.h"
+#include "cmd/enable/commands.h"
+#include "cmd/enable/readiness.h"
+#include "cmd/local/install.h"
+#include "cmd/local/service_search.h"
+#include "lib/base/safe_path.h"
+#include "lib/base/text.h"
+
+#define SAVED_SIZE_MAX ((size_t)256 << 20)
+
+struct saved_file {
+    char path[PATH_MAX]; /* "" if there is nothing to restore */
+    mode_t mode;         /* 0 if the file did not exist */
+    struct buf contents;
+};
+
+/* The machine before the command. */
+struct earlier {
+    bool was_enabled;
+    const struct buf *unit, *service;
+    struct units related; /* the service, and what starts or stops with it */
+    struct saved_file settings;
+    struct saved_file output; /* an election's guard, or the rendered file */
+};
+
+/* Shows no error, because these calls may have nothing to do. */
+static bool systemctl_silently(const char *verb, const char *unit)
+{
+    const char *const words[] = {"systemctl", verb, "--", unit, NULL};
+    return child_run(&(struct child){
+               .words = words, .output = CHILD_NULL, .error = CHILD_NULL}) == 0;
+}
+
+static bool is_up(const struct buf *unit)
+{
+    const enum unit_state state = unit_state_of(unit);
+    return state != UNIT_STOPPED && state != UNIT_FAILED;
+}
+
+static const struct buf *must_read(struct instance *i, const char *name)
+{
+    const struct buf *unit = unit_read_one(&i->arena, name);
+    if (unit == NULL) {
+        ctl_fail(CTL_ERROR, "cannot ask systemd about %s", name);
+    }
+    return unit;
+}
+
+static void check_machine(const struct instance *i)
+{
+    if (!i->machine.has_systemd) {
+        ctl_fail(CTL_ERROR, "systemd does not run here: use 'keelfs lock "
+                            "--fence', 'keelfs register' or 'keelfs render'");
+    }
+    if (geteuid() != 0) {
+        ctl_fail(CTL_ERROR, "only root can change %s: use sudo", i->unit);
+    }
+}
+
+/* --- saving and restoring --- */
+
+/* Other users may be able to replace a rendered file by a link or a FIFO. */
+static void save_file(struct saved_file *f, const char *path)
+{
+    struct stat file;
+    int fd;
+    const enum status st =
+        safe_path_open(path, O_RDONLY | O_NONBLOCK, 0, &fd, NULL);
+    if (st == ST_NOT_FOUND) {
+        (void)snprintf(f->path, sizeof f->path, "%s", path);
+    } else if (st == ST_OK) {
+        if (fstat(fd, &file) == 0 && S_ISREG(file.st_mode) &&
+            file_read_rest(fd, &f->contents, SAVED_SIZE_MAX) == 0 &&
+            f->contents.size <= SAVED_SIZE_MAX && safe_path_of(fd, f->path)) {
+            f->mode = file.st_mode;
+        }
+        (void)close(fd);
+    }
+}
+
+static bool restore_file(const struct saved_file *f)
+{
+    struct fault why;
+    struct stat file;
+    if (f->mode == 0) {
+        return lstat(f->path, &file) != 0 || !S_ISREG(file.st_mode) ||
+               unlink(f->path) == 0;
+    }
+    if (file_update("", f->path + 1, f->mode & 0777, buf_bytes(&f->contents),
+                    &why) != ST_OK) {
+        ctl_warn("%s", why.text);
+        return false;
+    }
+    return true;
+}
+
+/* Nothing is guessed, because the name is also that of an election's lock. */
+static _Noreturn void refuse_service(struct instance *i)
+{
+    scoped_buf names = {0};
+    struct units found;
+    const enum status st = search_units(&i->arena, i->name, &found, NULL);
+    for (size_t n = 0; st == ST_OK && n < found.count; n++) {
+        if (fields_has(&found.all[n], "LoadState", "loaded")) {
+            buf_printf(&names, "%s%s",
+                       names.size > 0 ? " or " : ": did you mean ",
+                       fields_get(&found.all[n], "Id"));
+        }
+    }
+    ctl_fail(CTL_ERROR, "%s is missing, masked or invalid%s%s", i->service,
+             buf_text(&names),
+             names.size > 0 ? "?" : ": see 'systemctl list-unit-files'");
+}
+
+static void save_service(struct instance *i, struct earlier *e)
+{
+    static const char *const relations[] = {"Id", "TriggeredBy", "RequiredBy",
+                                            "BoundBy", "ConsistsOf"};
+    scoped_buf names = {0};
+    e->service = must_read(i, i->service);
+    if (!fields_has(e->service, "LoadState", "loaded")) {
+        refuse_service(i);
+    }
+    for (size_t r = 0; r < count_of(relations); r++) {
+        char *rest = arena_text(&i->arena,
+                                bytes_of(fields_get(e->service, relations[r])));
+        while (rest != NULL && rest[0] != '\0') {
+            buf_puts(&names, strsep(&rest, " "));
+            buf_append_byte(&names, 0);
+        }
+    }
+    if (!units_read(&i->arena, &names, &e->related)) {
+        ctl_fail(CTL_ERROR, "cannot ask systemd about %s", i->service);
+    }
+    if (i->kind == KIND_ELECTION) {
+        save_file(&e->output,
+                  instance_text(i, LEADERS_GUARD_DIR "/%s.d/" LEADERS_GUARD,
+                                fields_get(e->service, "Id")));
+    }
+}
+
+static bool restore_related(struct instance *i, const struct earlier *e)
+{
+    bool is_restored = true;
+    for (size_t n = 0; n < e->related.count; n++) {
+        const char *id = fields_get(&e->related.all[n], "Id");
+        const bool was_up = is_up(&e->related.all[n]);
+        const struct buf *now = unit_read_one(&i->arena, id);
+        if (now == NULL ||
+            unit_state_of(now) != unit_state_of(&e->related.all[n])) {
+            (void)systemctl_silently("reset-failed", id);
+            is_restored &=
+                machine_systemctl(was_up ? "start" : "stop", NULL, id);
+        }
+    }
+    return is_restored;
+}
+
+static bool restore(struct instance *i, const struct earlier *e)
+{
+    /* An election that is disabled first withdraws its record of a failure. */
+    bool is_restored =
+        e->was_enabled || machine_systemctl("disable", NULL, i->unit);
+    is_restored &= machine_systemctl("stop", NULL, i->unit);
+    is_restored &= restore_file(&e->settings);
+    is_restored &= restore_file(&e->output);
+    if (e->settings.mode != 0) {
+        (void)chmod(e->settings.path, e->settings.mode & 0777);
+    }
+    (void)rmdir(i->dir); /* fails unless it is empty */
+    is_restored &= machine_systemctl("daemon-reload", NULL, NULL);
+    (void)systemctl_silently("reset-failed", i->unit);
+    return (is_up(e->unit) ? machine_systemctl("start", NULL, i->unit)
+                           : restore_related(i, e)) &&
+           is_restored;
+}
+
+/* --- enable --- */
+
+/* Copies the lines that begin with `start` from the unit's log. The log of a
+ * failure includes that of the service. */
+static void print_log(const struct instance *i, const char *since,
+                      const char *start)
+{
+    const char *service =
+        start[0] == '\0' && i->service != NULL ? i->service : i->unit;
+    const char *const words[] = {"journalctl", "-qn20", "-ocat", since, "-u",
+                                 i->unit,      "-u",    service, NULL};
+    scoped_buf log = {0};
+    (void)child_capture(words, &log);
+    char *rest = (char *)(uintptr_t)buf_text(&log);
+    for (const char *line; (line = strsep(&rest, "\n")) != NULL;) {
+        if (line[0] != '\0' && strncmp(line, start, strlen(start)) == 0) {
+            ctl_note("%s%s", start[0] == '\0' ? "  " : "", line);
+        }
+    }
+}
+
+/* `systemctl disable` would also remove aliases, and disable a timer or socket.
+ * Returns whether there was a link. */
+static bool remove_boot_links(struct instance *i, const char *service)
+{
+    char pattern[PATH_MAX], link[PATH_MAX];
+    glob_t dirs = {0};
+    bool is_found = false;
+    (void)glob(path_join(i->machine.root, "etc/systemd/system/*.target.wants",
+                         pattern),
+               0, NULL, &dirs);
+    for (size_t n = 0; n < dirs.gl_pathc; n++) {
+        if (unlink(path_join(dirs.gl_pathv[n], service, link)) == 0) {
+            (void)printf("Removed %s, so that only the election starts the "
+                         "service.\n",
+                         link);
+            is_found = true;
+        }
+    }
+    globfree(&dirs);
+    return is_found;
+}
+
+/* A file that others may read must not get a password. */
+static void write_settings(const struct instance *i, const struct args *a,
+                           const struct buf *text)
+{
+    char path[PATH_MAX];
+    struct fault why;
+    machine_make_directory(i->dir, 0755);
+    if (args_given(a, "user") || args_given(a, "password") ||
+        args_given(a, "auth-jwt-token")) {
+        (void)chmod(path_join(i->dir, i->file, path), 0600);
+    }
+    ctl_check(file_update(i->dir, i->file, 0600, buf_bytes(text), &why), &why);
+}
+
+static bool start(const struct instance *i, int64_t timeout_ms,
+                  struct fault *ret)
+{
+    (void)systemctl_silently("reset-failed", i->unit); /* resets NRestarts */
+    return machine_systemctl("restart", "--no-block", i->unit) &&
+           readiness_await(i, READINESS_STARTED, timeout_ms, ret);
+}
+
+int ctl_enable(const struct args *a)
+{
+    static struct instance i;
+    static struct earlier e;
+    scoped_buf text = {0}, settings = {0};
+    struct fault outcome = {.text = "systemctl has failed"};
+    struct timespec now = {0};
+    instance_open(&i, a);
+    check_machine(&i);
+    save_file(&e.settings, instance_text(&i, "%s/%s", i.dir, i.file));
+    if (e.settings.path[0] == '\0') {
+        ctl_fail(CTL_ERROR, "cannot read '%s/%s' as a regular file of root's",
+                 i.dir, i.file);
+    }
+    buf_append(&text, buf_bytes(&e.settings.contents));
+    const bool differs = instance_change_settings(&i, a, &text, &settings);
+    if (i.service != NULL) {
+        save_service(&i, &e);
+    } else {
+        save_file(&e.output, fields_get(&settings, "TO"));
+    }
+    install_if_missing(&i.machine, i.unit);
+    e.unit = must_read(&i, i.unit);
+    e.was_enabled = systemctl_silently("is-enabled", i.unit);
+
+    const bool starts = differs || !is_up(e.unit);
+    const int64_t timeout_ms = args_ms(a, "timeout");
+    (void)clock_gettime(CLOCK_REALTIME, &now);
+    const char *since = instance_text(
+        &i, "--since=@%lld.%06ld", (long long)now.tv_sec, now.tv_nsec / 1000);
+    readiness_defer_signals();
+    if (!starts &&
+        !readiness_await(&i, READINESS_UNTOUCHED, timeout_ms, &outcome)) {
+        ctl_fail(CTL_ERROR,
+                 "%s does not work: %s. Nothing was changed; see 'journalctl "
+                 "-u %s'",
+                 i.unit, outcome.text, i.unit);
+    }
+    if (differs) {
+        write_settings(&i, a, &text);
+    }
+    if (!(e.was_enabled || machine_systemctl("enable", NULL, i.unit)) ||
+        (starts && !start(&i, timeout_ms, &outcome))) {
+        print_log(&i, since, "");
+        ctl_fail(CTL_ERROR, "%s does not work: %s. %s", i.unit, outcome.text,
+                 restore(&i, &e)
+                     ? "The machine is as it was before"
+                     : "The machine could not be restored completely");
+    }
+    print_log(&i, since, "Warning: ");
+    const bool had_link = i.kind == KIND_ELECTION &&
+                          remove_boot_links(&i, fields_get(e.service, "Id"));
+    const bool has_changed = differs || had_link || !e.was_enabled ||
+                             (starts && is_up(must_read(&i, i.unit)));
+    (void)printf("%s is %senabled: %s.\n", i.title,
+                 has_changed ? "" : "already ", outcome.text);
+    return 0;
+}
+
+/* --- disable --- */
+
+int ctl_disable(const struct args *a)
+{
+    static struct instance i;
+    instance_open(&i, a);
+    ctl_expect_arguments(a, 2, "usage: keelfs disable KIND NAME");
+    check_machine(&i);
+    const bool is_enabled = systemctl_silently("is-enabled", i.unit);
+    const struct buf *unit = must_read(&i, i.unit);
+    if (!is_enabled && fields_has(unit, "ActiveState", "inactive") &&
+        !file_exists(i.dir, i.file)) {
+        (void)printf("%s is already disabled.\n", i.title);
+        return 0;
+    }
+    if (!fields_has(unit, "LoadState", "not-found") &&
+        !machine_systemctl("disable", "--now", i.unit)) {
+        ctl_fail(CTL_ERROR, "cannot stop %s: see 'systemctl status %s'", i.unit,
+                 i.unit);
+    }
+    (void)systemctl_silently("reset-failed", i.unit);
+    machine_delete(i.dir, i.file);
+    (void)rmdir(i.dir); /* fails unless it is empty */
+    (void)printf("%s is disabled.\n", i.title);
+    if (i.kind == KIND_ELECTION) {
+        ctl_note("Note: %s can now be started beside its leader, also by a "
+                 "timer or socket. If no machine elects it any more: systemctl "
+                 "enable --now %s",
+                 i.service, i.service);
+    }
+    return 0;
+}
