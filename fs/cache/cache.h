@@ -38,6 +38,10 @@ void fs_cache_note_lookup(const struct fs_call *c, struct fs_node *n);
 /* Leases the file's attributes for a LOOKUP reply that follows at once. Returns
  * false if the kernel must not cache them. */
 bool fs_cache_lease_attr(struct fs *fs, const struct fs_node *n);
+/* Whether the kernel of a noopen mount may keep the directory's attributes. A
+ * leased directory gets no LOOKUP, so that requires that every later change
+ * below it will invalidate them. */
+bool fs_cache_may_keep_times(const struct fs_node *n);
 /* Replies to a GETATTR from the inode table and returns true, if the file is
  * leased. */
 bool fs_cache_reply_attr(struct fs *fs, fuse_req_t req, struct fs_node *n);

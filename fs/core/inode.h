@@ -74,7 +74,8 @@ enum fs_node_state {
     FS_NODE_GHOST        /* it never had a key; replays need it as an operand */
 };
 
-/* Whether the kernel may cache a file's attributes (fs/core/attr_cache.h). */
+/* Whether the kernel may cache a file's attributes (fs/core/attr_cache.h), or
+ * those of a directory on a linearizable noopen mount (fs-O8). */
 enum fs_attr_cached {
     FS_ATTR_UNCACHED,
     FS_ATTR_CACHED,

@@ -36,7 +36,8 @@ void fs_report_attr(const struct fs *fs, const struct fs_node *n,
                     struct stat *ret);
 static inline bool fs_node_is_report(const struct fs_node *n)
 {
-    return n != NULL && !n->directory && fs_node_key(n).size == 0;
+    return n != NULL && !n->directory && n->special == 0 &&
+           fs_node_key(n).size == 0;
 }
 
 #endif

@@ -1,6 +1,6 @@
-/* Invalidates the kernel's caches on a serializable mount, for changes that no
- * replay covers. See also fs/noopen/README.md. On other mounts these functions
- * do nothing. */
+/* Invalidates the kernel's caches on a serializable or noopen mount, for
+ * changes that no replay covers. See also fs/noopen/README.md. On other mounts
+ * these functions do nothing. */
 #ifndef FS_NOTIFY_INVALIDATION_H
 #define FS_NOTIFY_INVALIDATION_H
 

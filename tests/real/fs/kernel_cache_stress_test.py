@@ -11,12 +11,14 @@ import os
 import random
 import re
 import stat
+import time
 
-from harness import cached, calls, rig, tap
+from harness import cached, calls, remote, rig, tap
 from harness.tap import expect, expect_equal, test
 
 NOBODY = 65534
 CHECKERS = 2
+NOOPEN = "noopen,consistency=linearizable"
 
 
 def outcome(call, *arguments):
@@ -172,6 +174,38 @@ class Closed(Subject):
         return [(reach, "f", "EACCES" if version % 2 else "found")]
 
 
+class Unreadable(Subject):
+    def change(self, version, root, api, rng):
+        if version == 0:
+            calls.put(f"{root}/{self.at}/f", b"secret")
+        os.chmod(f"{root}/{self.at}/f", 0o600 if version % 2 else 0o644)
+
+    def looks(self, version):
+        return [(calls.read, "f", "EACCES" if version % 2 else b"secret")]
+
+
+class Listed(Subject):
+    """A file or a directory comes and goes, and each change gives its parent a new time."""
+
+    def __init__(self):
+        super().__init__()
+        self.began_ns = memoryview(mmap.mmap(-1, 8 << 20)).cast("q")
+
+    def change(self, version, root, api, rng):
+        self.began_ns[version] = time.time_ns()
+        key = self.at + ("/f", "/f/", "/f/implicit/key")[version // 2 % 3]
+        api.delete(key) if version % 2 else api.put(key, b"")
+
+    def version_of_time(self, path):
+        mtime_ns, version = os.stat(path).st_mtime_ns, -1
+        while 0 < self.began_ns[version + 1] <= mtime_ns:
+            version += 1
+        return version
+
+    def looks(self, version):
+        return [(os.listdir, "", [] if version % 2 else ["f"]), (self.version_of_time, "", version)]
+
+
 @contextlib.contextmanager
 def as_nobody():
     os.seteuid(NOBODY)
@@ -182,10 +216,15 @@ def as_nobody():
 
 
 class Stress:
-    def __init__(self, roots, apis):
-        self.roots, self.apis = roots, apis
+    def __init__(self, writers, apis, noopen=(), remote_noopen=()):
+        """With noopen mounts, only those are checked."""
+        self.writers, self.apis = writers, apis
+        self.leasing = list(noopen or writers)
+        self.roots = self.leasing + list(remote_noopen)
         self.subjects = [kind() for kind in (Rewritten, Replaced, Relinked, Removed, Chmodded, Renamed, Exchanged,
                                              Implicit, Shadowed, Closed)]
+        if noopen:
+            self.subjects += [Unreadable(), Listed()]
         if tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) >= (6, 14):  # see guarantee R3
             self.subjects.append(RenamedDirectory())
         # Shared between the processes: the versions begun, those acknowledged, and the subject in focus (-1: stop).
@@ -218,7 +257,7 @@ class Stress:
             for root in self.roots * 3:
                 self.check(number, root)
         self.begun[number] += 1
-        self.subjects[number].change(self.begun[number], rng.choice(self.roots), rng.choice(self.apis), rng)
+        self.subjects[number].change(self.begun[number], rng.choice(self.writers), rng.choice(self.apis), rng)
         self.done[number] += 1
         with as_nobody():
             for root in rng.sample(self.roots, len(self.roots)):
@@ -236,12 +275,12 @@ class Stress:
             self.focus[0] = -1
 
     def figure(self, name):
-        return [cached.figures(root)[name] for root in self.roots]
+        return [cached.figures(root)[name] for root in self.leasing]
 
     def run(self, changes):
         for subject in self.subjects:
-            os.makedirs(f"{self.roots[0]}/{subject.at}")
-            subject.change(0, self.roots[0], self.apis[0], random.Random(0))
+            os.makedirs(f"{self.writers[0]}/{subject.at}")
+            subject.change(0, self.writers[0], self.apis[0], random.Random(0))
         # They are siblings, because a writer's descendants see its unpublished writes.
         failed = calls.join(calls.in_child(self.changer, changes),
                             *[calls.in_child(self.checker, tap.SEED + n) for n in range(CHECKERS)])
@@ -266,6 +305,24 @@ def three_members_are_never_stale(base):
     os.chmod(base, 0o755)
     with cached.three(base) as group:
         Stress(group.roots(), [m.api for m in group.members]).run(changes(100, 5000))
+
+
+@test(limit=600)
+def noopen_mounts_of_three_members_are_never_stale(base):
+    """A member's only mount, a member's second mount, and a remote mount."""
+    os.chmod(base, 0o755)
+    group = cached.three(base)
+    only, both, plain = group.members
+    second = both.base + "/second"
+    os.mkdir(second)
+    both.mounts.append(second)
+    for member, options in ((only, NOOPEN), (both, "noopen=linearizable:" + second)):
+        member.arguments[member.arguments.index("--mount-options") + 1] += "," + options
+    far = remote.Remote(base, "127.0.0.1:%d" % plain.api.port, "far", NOOPEN + "," + rig.PATIENT)
+    with group, contextlib.closing(far):
+        far.start()
+        Stress([both.root, plain.root], [m.api for m in group.members], [only.root, second],
+               [far.root]).run(changes(100, 5000))
 
 
 if __name__ == "__main__":

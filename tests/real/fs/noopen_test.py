@@ -4,6 +4,7 @@
 import contextlib
 import ctypes
 import functools
+import itertools
 import mmap
 import os
 import random
@@ -13,7 +14,7 @@ import stat
 import subprocess
 import time
 
-from harness import calls, cluster, handover, metrics, remote, rig, served, tap, waits
+from harness import cached, calls, cluster, handover, metrics, remote, rig, served, tap, waits
 from harness.inotify import Watcher
 from harness.remote import Remote, Server
 from harness.tap import expect, expect_equal, test
@@ -24,24 +25,27 @@ NOBODY = 65534
 class Site(contextlib.ExitStack):
     """A member with an ordinary mount `w`, and a noopen mount `r` of the member or of `keelfs mount`."""
 
-    def __init__(self, base, kind, options=""):
+    def __init__(self, base, kind, options="", consistency="serializable"):
         super().__init__()
         rig.need_root("noopen")
         os.chmod(base, 0o755)
-        self.kind = kind
-        self.server = self.daemon = Server(base=base + "/" + kind)
+        self.kind, self.consistency = kind, consistency
+        is_linearizable = consistency == "linearizable"
+        self.server = self.daemon = Server(base="%s/%s-%s" % (base, kind, consistency))
         self.w, self.r = self.server.base + "/w", self.server.base + "/r"
         os.makedirs(self.w)
         os.makedirs(self.r)
         if kind == "member":
             self.server.mounts = [self.w, self.r]
-            self.server.arguments += ["--mount-options", "noopen=%s,%s,%s" % (self.r, rig.PATIENT, options)]
+            self.server.arguments += ["--mount-options", "noopen=%s%s,%s,%s" % (
+                "linearizable:" * is_linearizable, self.r, rig.PATIENT, options)]
         else:
             self.server.mounts = [self.w]
             self.server.arguments += ["--mount-options", rig.PATIENT]
         self.callback(self.server.close)
         self.server.start()
         if kind == "remote":
+            options += ",consistency=linearizable" * is_linearizable
             self.daemon = Remote(self.server.base, self.server.endpoint, "r",
                                  "rw,noopen,%s,%s" % (rig.PATIENT, options))  # mount(8) passes rw
             self.callback(self.daemon.close)
@@ -49,7 +53,7 @@ class Site(contextlib.ExitStack):
 
     def __exit__(self, kind, *more):
         if kind is not None:
-            tap.note("%s: %s" % (self.kind, self.daemon.output()[-1500:]))
+            tap.note("%s, %s: %s" % (self.kind, self.consistency, self.daemon.output()[-1500:]))
         return super().__exit__(kind, *more)
 
     def run(self, *words):
@@ -74,13 +78,19 @@ class Site(contextlib.ExitStack):
         self.settle()
 
 
-def on_both(body):
+def on_sites(consistencies, body):
     @functools.wraps(body)
     def run(base):
-        for kind in ("member", "remote"):
-            with Site(base, kind) as site:
-                body(site)
+        for consistency in consistencies:
+            for kind in ("member", "remote"):
+                with Site(base, kind, consistency=consistency) as site:
+                    body(site)
     return run
+
+
+on_both = functools.partial(on_sites, ("serializable",))
+on_linearizable = functools.partial(on_sites, ("linearizable",))
+on_all = functools.partial(on_sites, ("serializable", "linearizable"))
 
 
 def tree(root):
@@ -158,7 +168,7 @@ def unchanged_files_cost_no_request(site):
 
 
 @test(limit=120)
-@on_both
+@on_all
 def open_files_and_mappings_keep_their_value(site):
     chance = random.Random(tap.SEED)
     for size, new_size in ((100, 5), (5000, 5000), (3000000, 4000001)):
@@ -200,7 +210,7 @@ def the_daemon_keeps_a_bounded_part_of_the_values(site):
 
 
 @test(limit=120)
-@on_both
+@on_all
 def modes_hold_and_nothing_can_be_written(site):
     site.put("d/e/f", b"secret")
     path = site.r + "/d/e/f"
@@ -225,7 +235,7 @@ def modes_hold_and_nothing_can_be_written(site):
 
 
 @test(limit=120)
-@on_both
+@on_all
 def changes_raise_the_documented_events(site):
     def events(change):
         watcher.seen.clear()
@@ -252,7 +262,7 @@ def changes_raise_the_documented_events(site):
 
 
 @test(limit=120, needs=("inotifywait",))
-@on_both
+@on_all
 def inotifywait_and_tail_see_new_values(site):
     site.put("f", b"0\n")
     path, log = site.r + "/f", site.server.base + "/tail.out"
@@ -275,7 +285,7 @@ def inotifywait_and_tail_see_new_values(site):
 
 
 @test(limit=120)
-@on_both
+@on_all
 def attributes_links_programs_and_odd_names_follow(site):
     site.put("f", b"1")
     shutil.copy("/bin/true", site.w + "/program")
@@ -302,7 +312,7 @@ def attributes_links_programs_and_odd_names_follow(site):
 
 
 @test(limit=120)
-@on_both
+@on_all
 def a_paused_listing_has_each_remaining_name_once(site):
     names = ["%04d-%s" % (n, "x" * 60) for n in range(1200)]
     for first in range(0, len(names), 120):
@@ -348,7 +358,7 @@ def read_until_stopped(root, seed, stop):
 
 
 @test(limit=300)
-@on_both
+@on_all
 def readers_concurrent_with_a_writer_see_whole_values_and_converge(site):
     chance, stop = random.Random(tap.SEED), ctypes.c_int.from_buffer(mmap.mmap(-1, 4))
     for name in "ab":
@@ -396,7 +406,7 @@ def readers_concurrent_with_a_writer_see_whole_values_and_converge(site):
 
 
 @test(limit=300, soak="needs thousands of changes")
-@on_both
+@on_all
 def a_file_that_keeps_changing_is_never_missing_or_older(site):
     stop, last = ctypes.c_int.from_buffer(mmap.mmap(-1, 4)), 4000
 
@@ -424,7 +434,12 @@ def a_file_that_keeps_changing_is_never_missing_or_older(site):
 
 @test(limit=120)
 def a_reload_keeps_values_and_watches_and_a_crash_is_survived(base):
-    with Site(base, "member") as site, contextlib.closing(Watcher()) as watcher:
+    for consistency in ("serializable", "linearizable"):
+        reload_and_crash(base, consistency)
+
+
+def reload_and_crash(base, consistency):
+    with Site(base, "member", consistency=consistency) as site, contextlib.closing(Watcher()) as watcher:
         site.put("d/f", b"old")
         site.put("d/same", b"same")
         with open(site.r + "/d/f", "rb", buffering=0) as old, open(site.r + "/d/same", "rb", buffering=0) as same:
@@ -433,7 +448,12 @@ def a_reload_keeps_values_and_watches_and_a_crash_is_survived(base):
             expect_equal(calls.read(site.r + "/d/f"), b"newer")
             site.compact()
             watcher.add(site.r + "/d")
-            handover.hand_over(site.server)
+            os.stat(site.r)
+            with os.scandir(site.r + "/d") as listing:
+                handover.hand_over(site.server)
+                expect_equal(sorted(entry.name for entry in listing), ["f", "same"])
+            site.put("top", b"")
+            expect_equal(os.stat(site.r).st_mtime_ns, os.stat(site.w).st_mtime_ns, "the root's time")
             site.put("d/f", b"newest")
             expect(watcher.until(lambda e: repr(e) == "CLOSE_WRITE f", 10), "an event: %s" % watcher.seen)
             expect_equal(calls.read(site.r + "/d/f"), b"newest")
@@ -604,9 +624,155 @@ def a_failed_replay_leaves_no_old_value(site):
     expect_equal(calls.read(site.r + "/d/f"), b"new")
 
 
+@test(limit=120)
+@on_linearizable
+def a_current_file_costs_one_request_for_each_name(site):
+    def requests(names):
+        before = site.metric("requests_total")
+        for name in names:
+            expect_equal(calls.read(site.r + "/" + name), b"v")
+        return (site.metric("requests_total") - before) / len(names)
+
+    def first_reads():
+        names = ["%d" % next(numbers) for _ in range(100)]
+        lines = "".join("put /%s v\n" % name for name in names)
+        expect_equal(remote.run("--endpoints", site.server.endpoint, "txn", input="\n" + lines + "\n\n").returncode, 0)
+        site.settle()
+        return requests(names)
+
+    numbers = itertools.count()
+    tap.wait_until(lambda: first_reads() < 2.2, 60, "only LOOKUP and READ for a new file")
+    site.put("a/b/f", b"v")
+    least = 0 if site.kind == "member" else 3  # only a member leases names
+    tap.wait_until(lambda: round(requests(["a/b/f"] * 200)) == least, 60, "%d requests for a repeated read" % least)
+
+
+def describe(path):
+    """What a user without privileges sees."""
+    def look():
+        s = os.stat(path)
+        seen.extend((s.st_mode, s.st_uid, s.st_nlink, s.st_mtime_ns, s.st_ctime_ns))
+        seen.append(sorted(os.listdir(path)) if stat.S_ISDIR(s.st_mode) else calls.read(path))
+    seen = []
+    return as_nobody(look), seen
+
+
+@test(limit=120)
+@on_linearizable
+def a_linearizable_mount_shows_each_change_at_once(site):
+    w, r = site.w, site.r
+    for name in "abcdefgh":
+        site.put(name + "/d/f", b"old")
+    os.link(w + "/h/d/f", w + "/g/link")
+    for paths, change, *arguments in (("/a/d/f", calls.put, w + "/a/d/f", b"new"),
+                                      ("/a/d/f", os.utime, w + "/a/d/f", (1, 2)),
+                                      ("/a/d /a/d/g", calls.put, w + "/a/d/g", b"new"),
+                                      ("/a/d /a/d/f /a/d/g", os.rename, w + "/a/d/f", w + "/a/d/g"),
+                                      ("/a/d", os.utime, w + "/a/d", (1, 2)),
+                                      ("/b/d/f", os.chmod, w + "/b/d/f", 0o600),
+                                      ("/b/d/f", os.chown, w + "/b/d/f", NOBODY, 0),
+                                      ("/b/d /b/d/f", os.chmod, w + "/b/d", 0o711),
+                                      ("/b/d/f", os.chmod, w + "/b", 0o700),
+                                      ("/b/d/f", os.chmod, w + "/b", 0o755),
+                                      ("/c/d/f", os.chmod, w, 0o700),
+                                      ("/c/d/f", os.chmod, w, 0o755),
+                                      ("/c/d /c/d/f", os.unlink, w + "/c/d/f"),
+                                      ("/c /c/d", os.rmdir, w + "/c/d"),
+                                      ("/d /e /e/new /e/new/f /d/d/f", os.rename, w + "/d/d", w + "/e/new"),
+                                      ("/f /f/new", os.mkdir, w + "/f/new"),
+                                      ("/f /f/x/y", site.run, "put", "/f/x/y/key", "v"),
+                                      ("/h/d/f", calls.put, w + "/g/link", b"new"),
+                                      ("/h/d/f /g", os.unlink, w + "/g/link")):
+        for path in paths.split() * 20:  # until the kernel caches what it may
+            describe(r + path)
+        change(*arguments)
+        for path in paths.split():
+            expect_equal(describe(r + path), describe(w + path), "%s after %s%s" % (path, change.__name__, arguments))
+        site.settle()  # R3: before Linux 6.14, a replay can bring back a directory's old name
+
+
+@test(limit=120)
+def a_new_remote_mount_shows_the_times_of_directories(base):
+    """No key tells when another one was deleted."""
+    with Site(base, "remote", consistency="linearizable") as site:
+        site.daemon.stop()
+        for name in ("kept", "removed"):
+            site.run("put", "/d/" + name, "v")
+        site.run("del", "/d/removed")
+        site.daemon.start()
+        for _ in range(3):
+            expect_equal(describe(site.r + "/d"), describe(site.w + "/d"))
+
+
+@test(limit=120)
+@on_linearizable
+def a_watcher_and_a_working_directory_follow_a_renamed_directory(site):
+    site.put("a/d/f", b"old")
+    inside = os.open(site.r + "/a/d", os.O_RDONLY)
+    with contextlib.closing(Watcher()) as watcher:
+        watcher.add(site.r + "/a", "parent")
+        watcher.add(site.r + "/a/d", "directory")
+        for name, new_name in (("d", "e"), ("e", "d")) * 3:
+            os.rename(site.w + "/a/" + name, site.w + "/a/" + new_name)
+            calls.put("%s/a/%s/f" % (site.w, new_name), new_name.encode())
+            expect_equal(calls.read("%s/a/%s/f" % (site.r, new_name)), new_name.encode())  # beside the replays
+            expect_equal(calls.read("/proc/self/fd/%d/f" % inside), new_name.encode())
+            for text in ("MOVED_TO|ISDIR " + new_name, "MOVE_SELF", "CLOSE_WRITE f"):
+                expect(watcher.until(lambda e: repr(e) == text, 20), "no %s among %s" % (text, watcher.seen))
+            site.settle()
+            watcher.quiet(0)
+            watcher.seen.clear()
+            expect_equal(os.listdir(inside), ["f"])
+    os.close(inside)
+
+
+@test(limit=240)
+def a_linearizable_mount_that_is_cut_off_shows_nothing_old(base):
+    rig.need_root("noopen")
+    options = "noopen,consistency=linearizable,timeout=300ms," + cached.EAGER
+    with cluster.Cluster(base, options={**cluster.PATIENT, 1: options}).serve_clients() as group:
+        reader, writer, third = group.members
+        with contextlib.closing(Remote(base, reader.endpoint, "r", options)) as far:
+            far.start()
+            roots = (reader.root, far.root)
+            os.mkdir(writer.root + "/d")
+            calls.put(writer.root + "/d/f", b"old")
+            for root in roots:
+                wait_until_read(root + "/d/f", b"old")
+            cluster.retry(cached.warm, reader.root, reader.root + "/d/f")
+            with cluster.retry(open, reader.root + "/d/f", "rb", 0) as held:
+                writer.freeze()
+                third.freeze()
+                reader.outlast_read_lease()
+                for root in roots:
+                    for call, path in ((calls.read, "/d/f"), (os.stat, "/d"), (os.listdir, "")):
+                        tap.wait_until(lambda: calls.errno_of(call, root + path) == "ETIMEDOUT", 20, "a failed " + path)
+                expect_equal(held.read(), b"old", "an open file")
+            writer.thaw()
+            third.thaw()
+            for root in roots:
+                wait_until_read(root + "/d/f", b"old")
+            cluster.retry(cached.warm, reader.root, reader.root + "/d/f")
+            reader.freeze()
+            cluster.retry(calls.put, writer.root + "/d/f", b"new")
+            readers = [calls.in_child(wait_until_read, root + "/d/f", b"new") for root in roots]
+            tap.settle(0.1)  # a stale read would have returned
+            reader.thaw()
+            expect_equal(calls.join(*readers), 0, "readers that failed")
+
+
+def wait_until_read(path, value):
+    """Expects the value from the first read that does not time out."""
+    def attempt():
+        with contextlib.suppress(TimeoutError):
+            return [calls.read(path)]
+    expect_equal(tap.wait_until(attempt, 60, "a read of " + path), [value], path)
+
+
 @test()
 def contradictory_options_are_refused(base):
-    for options, text in (("noopen,consistency=linearizable", "serializable"),
+    for options, text in (("noopen,noopen=linearizable:" + base, "all mounts"), ("noopen=linearizable:", "mount points"),
+                          ("noopen=linearizable:/elsewhere", "names no mount"),
                           ("consistency=available,noopen", "serializable"), ("noopen,events=off", "events=off"),
                           ("noopen=%s,user=web" % base, "roles"), ("noopen=/elsewhere", "names no mount")):
         done = remote.run("server", "--data-dir", base + ".data", "--mount", base, "--mount-options", options)

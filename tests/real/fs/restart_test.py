@@ -395,7 +395,8 @@ def watchers_of_a_member_get_the_changes_that_they_missed(base):
 @test(limit=240)
 def a_crash_is_survived_with_each_mount_option(base):
     rig.need_root("noopen")
-    for n, option in enumerate(("consistency=serializable", "noopen", "keys=plain", "events=off") +
+    for n, option in enumerate(("consistency=serializable", "noopen", "keys=plain", "events=off",
+                                "noopen,consistency=linearizable") +
                                ("consistency=available", "data=pages", "events=rename", "ro") * tap.SOAK):
         with member_service("%s/%d" % (base, n), option) as (service, other):
             miss_changes(service, other, SIGKILL, option != "events=off")
