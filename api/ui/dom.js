@@ -59,10 +59,13 @@ const machineName = id => machineNames.get(id) || `machine ${id}`;
 
 // Names these machines in all authors, including those that are already shown.
 export function nameMachines(machines) {
+  const renamed = new Set();
   for (const { id, name } of machines.filter(one => one.id && machineNames.get(one.id) !== one.name)) {
     machineNames.set(id, name);
-    document.querySelectorAll(`[data-machine="${CSS.escape(id)}"]`).forEach(element => fill(element, machineName(id)));
+    renamed.add(id);
   }
+  [...document.querySelectorAll("[data-machine]")].filter(element => renamed.has(element.dataset.machine))
+    .forEach(element => fill(element, machineName(element.dataset.machine)));
 }
 
 // The author of a revision, as `keelfs changes` shows it; null if it is not known.  A click shows the member's whole text.

@@ -3,6 +3,7 @@ import { DENIED, call, session } from "./api.js";
 import { nameMachines } from "./dom.js";
 
 const TIMEOUT = 10000; // ms
+const PAUSE_PER_MACHINE = 2; // ms between overviews, whose cost for the members grows with the machines
 
 // `machines` is what `keelfs status` shows.  It is null for users other than root, and in a cluster that `keelfs init`
 // did not create.  The problems are then the members to which this member has no connection.
@@ -10,6 +11,7 @@ export const health = { machines: null, problems: [] };
 
 let isBusy = false;
 let deniedToken;
+let nextAt = 0;
 
 // Fetches /metrics.  Samples are looked up by their full name, such as name{label="x"}.
 export async function readMetrics(signal) {
@@ -51,7 +53,7 @@ async function findDisconnected(options) {
 // Without a quorum, the request of a user with a password waits for its timeout, so callers do not wait for this.
 // The event "health" announces the result.
 export async function updateHealth() {
-  if (isBusy) {
+  if (isBusy || performance.now() < nextAt) {
     return;
   }
   isBusy = true;
@@ -60,6 +62,7 @@ export async function updateHealth() {
   health.problems = overview?.problems ?? await findDisconnected(options).catch(() => []);
   health.machines = overview?.machines ?? null;
   nameMachines(health.machines ?? []);
+  nextAt = performance.now() + PAUSE_PER_MACHINE * (health.machines?.length ?? 0);
   isBusy = false;
   dispatchEvent(new Event("health"));
 }

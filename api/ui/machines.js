@@ -13,6 +13,14 @@ const date = seconds => (seconds === null ? "–" : new Date(seconds * 1000).toI
 const COLUMNS = ["Name", "Role", "State", "Version", "Last contact", "Space used", "Last backup", "Certificate expires",
   "Client URLs"];
 
+const ROWS_MAX = 500;
+
+// Of too many machines, keeps the members and prefers those that are not up.
+function shownOf(machines) {
+  const rank = m => (!m.role.endsWith("mount") ? 0 : m.state === "down" ? 1 : m.state === "up" ? 3 : 2);
+  return machines.length <= ROWS_MAX ? machines : [...machines].sort((a, b) => rank(a) - rank(b)).slice(0, ROWS_MAX);
+}
+
 const machineRow = (m, urls) => el("tr", {},
   el("th", { scope: "row" }, m.name, " ", el("code", {}, m.id ?? "")),
   el("td", {}, m.role),
@@ -44,13 +52,15 @@ export class MachinesSection {
     if (!health.machines) {
       return members;
     }
-    const rows = health.machines.map(machine => {
+    const rows = shownOf(health.machines).map(machine => {
       const member = machine.role !== "mount" && [...left].find(one => isMachine(one, machine));
       left.delete(member);
       return machineRow(machine, member ? urlsOf(member) : null);
     });
     const scrolled = this.table.firstChild?.scrollLeft ?? 0;
-    fill(this.table, table("Machines", COLUMNS, rows));
+    const hidden = health.machines.length - rows.length;
+    fill(this.table, table("Machines", COLUMNS, rows),
+      hidden > 0 ? el("p.state", {}, `More machines: ${hidden}. To list them: keelfs status --all`) : null);
     this.table.firstChild.scrollLeft = scrolled;
     const shown = JSON.stringify(health.problems);
     if (shown !== this.shown) { // keeps the selection of a user who copies a command

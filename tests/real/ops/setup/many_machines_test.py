@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Data format 8, which admits more than 1 MiB of users, roles and machines (docs/operations/UPGRADE.md)."""
 
+import contextlib
 import json
 import os
 import signal
@@ -9,6 +10,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from harness import crowd, release, rig, tap
+from harness.browser import Browser
 from harness.joined import machines
 from harness.ports import free_ports
 from harness.tap import expect, expect_equal, test
@@ -104,6 +106,18 @@ def timed(member, *words):
     return done.stdout
 
 
+def check_web_page(member, total):
+    ui = rig.Process([member.binary, "ui"], env=member.environment, text=True, stdout=subprocess.PIPE,
+                     preexec_fn=rig.die_with_parent)
+    with contextlib.closing(Browser(rig.directory())) as b:
+        b.open(ui.stdout.readline().strip())
+        b.sees("Sign out", limit=30)
+        b.click("Members")
+        b.sees("leader", "More machines: %d." % (total - 500), limit=60)
+    ui.terminate()
+    ui.wait()
+
+
 def etcd_users(member):
     """Returns how many machines stock etcd finds in the member's snapshot."""
     base = rig.directory()
@@ -143,6 +157,7 @@ def a_cluster_with_ten_thousand_machines_is_joined_listed_saved_and_recovered(_)
     expect_equal(len(timed(n1, "machine", "list").splitlines()), total)
     expect_equal(len(json.loads(timed(n1, "status", "-w", "json"))["machines"]), total)
     expect_equal(len(json.loads(timed(web, "status", "-w", "json"))["machines"]), 4)
+    check_web_page(n1, total)
     n1.run("machine", "remove", "n2-7.example.com")
     late.join(n1, n1.token())
     expect_equal(len(names(late)), total)
