@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Shares real services of Debian 12 between machines under systemd, and prints a table of what happens.
+"""Shares, deploys or elects real services of Debian 12 on machines under systemd, and prints a table of what happens.
 The exit status is 0 if every cell is right, 1 if one is not, and 2 if the machines cannot run here."""
 
 import argparse
@@ -8,7 +8,6 @@ import sys
 
 from harness import ROOT, tap
 
-import cells
 import entry
 import scoreboard
 from fleet import Settings
@@ -16,10 +15,12 @@ from system_image import DEFAULT, Image
 
 
 def parse():
-    columns = "".join("  %-8s %s\n" % cell for cell in cells.CELLS.items())
-    parser = argparse.ArgumentParser(description=__doc__, epilog="columns:\n%s\n%s" % (columns, scoreboard.LEGEND),
+    columns = "".join("columns of %s:\n%s\n" % (kind, "".join("  %-8s %s\n" % cell for cell in trials.cells.items()))
+                      for kind, trials in scoreboard.TRIALS.items())
+    parser = argparse.ArgumentParser(description=__doc__, epilog=columns + scoreboard.LEGEND,
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("services", nargs="*", metavar="ENTRY", help="default: all of " + " ".join(entry.NAMES))
+    parser.add_argument("--trials", choices=scoreboard.TRIALS, default="share", help="default: %(default)s")
     parser.add_argument("--keelfs", default=os.environ.get("KEELFS", os.path.join(ROOT, "build/cmd/keelfs")), help="the program")
     parser.add_argument("--image", default=DEFAULT, help="keeps the machines' files (default: %(default)s)")
     parser.add_argument("--logs", default=os.path.join(ROOT, "build/catalogue"), help="gets a log for each service")
@@ -51,7 +52,7 @@ def main():
         return 2
     os.makedirs(options.logs, exist_ok=True)
     tap.start_clock()
-    rows = scoreboard.try_all(services, settings, options.logs, options.jobs)
+    rows = scoreboard.try_all(options.trials, services, settings, options.logs, options.jobs)
     print("%s\n\nThe logs are in %s. --help explains the table." % (scoreboard.table(rows).rstrip(), options.logs))
     return 2 if any(row.skip for row in rows) else 0 if all(row.is_right for row in rows) else 1
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Every cell of the catalogue is right for three unlike services: nginx reloads, PostgreSQL has a unit that only groups
-others and needs a check, and Redis restarts. --entry chooses other services."""
+others and needs a check, and Redis restarts. --entry chooses other services. Only the soak deploys and elects them."""
 
 import pathlib
 
@@ -15,19 +15,33 @@ CHOSEN = ["nginx", "postgresql", "redis"]
 PATIENCE = 30
 
 
-@tap.test(limit=900)
-def real_services_can_be_shared(base):
+def expect_right_cells(kind, base):
     services = [entry.read(name) for name in CHOSEN]
     settings = Settings(rig.keelfs(), Image(), patience=PATIENCE * tap.SLOW, clock=tap.clock)
     settings.image.provide(services)
-    rows = scoreboard.try_all(services, settings, base, len(services))
+    rows = scoreboard.try_all(kind, services, settings, base, len(services))
     for service, row in zip(services, rows):
         if row.skip:
             raise tap.Skip(row.skip)
         if not row.is_right:
-            tap.note(pathlib.Path(scoreboard.log_path(base, service)).read_text())
+            tap.note(pathlib.Path(scoreboard.log_path(base, kind, service)).read_text())
     tap.note(scoreboard.table(rows))
     tap.expect_equal({row.title: scoreboard.faults(row) for row in rows if not row.is_right}, {}, "the wrong cells")
+
+
+@tap.test(limit=900)
+def real_services_can_be_shared(base):
+    expect_right_cells("share", base)
+
+
+@tap.test(limit=900, soak="boots machines, and waits for rollbacks")
+def real_services_can_be_deployed(base):
+    expect_right_cells("deploy", base)
+
+
+@tap.test(limit=900, soak="boots machines, and waits for leases to expire")
+def real_services_can_be_elected(base):
+    expect_right_cells("elect", base)
 
 
 def surroundings(options):

@@ -8,7 +8,7 @@ import subprocess
 FOLDER = pathlib.Path(__file__).resolve().parent
 NAMES = sorted(path.stem for path in FOLDER.glob("entries/*.sh"))
 DERIVED = ': "${unit:=$name}" "${daemon:=$unit}" "${directory:=/etc/$name}"\n'
-VARIABLES = ("packages", "name", "restart", "check", "ignore", "swallows_typo")
+VARIABLES = ("packages", "name", "restart", "check", "ignore", "swallows_typo", "reload_ignores_typo")
 # Shell text, which gets the entry's variables.
 SHARE = 'keelfs share $name --yes ${restart:+--restart} ${check:+--check "$check"} ${ignore:+--ignore "$ignore"}'
 
@@ -23,6 +23,7 @@ class Entry:
     check: str
     ignore: str
     swallows_typo: str
+    reload_ignores_typo: str
 
     @property
     def hides_typo(self):

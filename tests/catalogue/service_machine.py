@@ -14,7 +14,7 @@ COMMAND_SECONDS = 90
 
 
 class ServiceMachine(machines.Machine):
-    usual_warnings = frozenset()  # those from before the service was shared
+    usual_warnings = frozenset()  # those from before the trials
 
     def attempt(self, script, seconds=COMMAND_SECONDS):
         """Runs shell text with the entry's variables and functions. Returns the exit status and the output."""
@@ -51,14 +51,15 @@ class ServiceMachine(machines.Machine):
         return {p["code"]: p["text"] for p in json.loads(output)["problems"]
                 if p["severity"] != "note" and p["code"] not in self.usual_warnings}
 
-    def readers(self):
-        """Returns, for each file in the service's directory, the accounts other than root that can read it."""
+    def readers(self, directory="$directory"):
+        """Returns, for each file in the directory, the accounts other than root that can read it."""
         root = "/proc/%s/root" % self.first
         groups = machine_disk.accounts(root, "group")
         users = {name: (uid, {gid} | {row[2] for row in groups if name in row[3].split(",")})
                  for name, _, uid, gid, *_ in machine_disk.accounts(root, "passwd") if uid != "0"}
         folders, files = {}, {}
-        for line in self.must(r'find "$directory/" -ignore_readdir_race -type d,f -printf "%y %m %U %G /%P\n"').splitlines():
+        listing = self.must('find "' + directory + r'/" -ignore_readdir_race -type d,f -printf "%y %m %U %G /%P\n"')
+        for line in listing.splitlines():
             kind, mode, owner, group, path = line.split(" ", 4)
             found, needed = (folders, os.X_OK) if kind == "d" else (files, os.R_OK)
             found[path] = set()

@@ -108,8 +108,8 @@ def checks(directory_of=lambda build: os.path.join(TOP, build)):
     parts.update({part: [with_full_workload(soak.pop(name)) for name in names] for part, names in SEPARATE.items()})
     del soak["real catalogue"]  # it has only three of the entries
     parts["catalogue"] = [command("catalogue " + path.stem, "tests/catalogue/catalogue_test.py", "--entry", path.stem,
-                                  env={**run.COMMON_ENV, **run.TEST_ENV, "KEELFS": "build/cmd/keelfs"}, real=True, online=True,
-                                  after=builds["build"])
+                                  env={**run.COMMON_ENV, **run.TEST_ENV, "KEELFS": "build/cmd/keelfs", "KEELFS_SOAK": "1"},
+                                  real=True, online=True, after=builds["build"])
                           for path in sorted(pathlib.Path(TOP, "tests/catalogue/entries").glob("*.sh"))]
     parts["timing"] = [with_full_workload(soak.pop(name), KEELFS_SLOW="1") for name in TIMING]
     parts["soak"] = [dataclasses.replace(job, alone=name in ALONE)

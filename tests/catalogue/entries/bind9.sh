@@ -1,5 +1,6 @@
 packages=bind9 name=bind9 unit=named directory=/etc/bind file=/etc/bind/db.example
 check='named-checkconf -z'
+keep=rndc.key
 swallows_typo=yes
 line='www A 10.0.0.@' typo='mail A 10.0.0.1.'
 prepare() { # an authoritative server, which asks nobody

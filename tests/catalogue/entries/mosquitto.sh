@@ -1,7 +1,7 @@
 packages=mosquitto name=mosquitto file=/etc/mosquitto/acl
 # The edit is to a private list of topics, which a reload reads. The typo is in the main configuration.
 line='topic readwrite t/@'
-swallows_typo=yes
+swallows_typo=yes reload_ignores_typo=yes
 prepare() {
     printf '%s\n' 'listener 1883' 'allow_anonymous true' "acl_file $file" >/etc/mosquitto/conf.d/local.conf
     install -m 600 -o mosquitto -g mosquitto /dev/null $file

@@ -1,0 +1,125 @@
+"""What is tried with a shared service."""
+
+import time
+
+from harness import tap
+
+from cells import SILENT, Cell, Trials, new_readers
+from service_machine import ServiceMachine
+
+CELLS = {
+    "name": "the command shares the service under the name that a user would type",
+    "join": "the later machines' daemons then have the first machine's setting",
+    "private": "no file has become readable by another account",
+    "edit": "an edit on the first or the last machine reaches all daemons",
+    "idle": "one edit causes at most two reloads, and then there are none",
+    "undo": "`keelfs undo` reaches all daemons",
+    "vim": "viewing a file in vim reloads nothing",
+    "burst": "after eight edits, one a second, all daemons have the last",
+    "reboot": "after a reboot, the daemon answers only with the shared setting",
+    "typo": "a typo stops at most one machine",
+    "tells": "`keelfs status` warns of that typo on at least one machine",
+    "heals": "its correction reaches all daemons without another command",
+}
+QUIET_SECONDS = 4  # in which nothing may happen
+TYPO_SECONDS = 10  # in which a typo would spread: longer than the trial of a change
+UNDO = """path=/cluster$file
+keelfs undo "$path" "$(keelfs changes "$path" | awk '$1 ~ /^[0-9]+$/ { print $1; exit }')" --yes"""
+
+
+class Sharing(Trials):
+    cells = CELLS
+
+    def run(self):
+        for trial in self.share, self.edit_and_undo, self.edit_elsewhere, self.view, self.burst, self.reboot:
+            trial()
+            self.repair()
+        self.typo()
+
+    # --- steps of the trials ---
+
+    def timed_edit(self, m):
+        began = time.monotonic()
+        self.edit(m)
+        has_arrived = self.arrives()
+        if has_arrived:
+            self.row.edit_seconds.append(time.monotonic() - began)
+        return has_arrived
+
+    def calm(self):
+        """Waits until systemd has left all daemons alone for a second, and returns their activity."""
+        def is_calm():
+            before = self.fleet.activity()
+            time.sleep(1)
+            return all(before) and before == self.fleet.activity() and before
+        return self.fleet.within(is_calm)
+
+    def stays_calm(self, activity):
+        time.sleep(QUIET_SECONDS)
+        return activity == self.fleet.activity()
+
+    # --- the trials ---
+
+    def share(self):
+        fleet = self.fleet
+        before = fleet.each(ServiceMachine.readers)
+        for m in fleet.machines:
+            status, output = m.attempt(fleet.settings.share)
+            fleet.log("%s shares, with status %d:\n%s" % (m.name, status, output))
+            if status != 0 or "keelfs" not in m.must('findmnt -no FSTYPE --target "$file"'):
+                self.set("name", Cell("the command fails on %s, or shares nothing" % m.name))
+                raise tap.Failure("the service is not shared: " + output[-300:])
+        self.judge("join", self.arrives())
+        leaks = new_readers(fleet, before)
+        self.set("private", Cell("; ".join(leaks[:2]), SILENT if leaks and not any(fleet.warnings()) else ""))
+
+    def edit_and_undo(self):
+        fleet, original = self.fleet, self.wanted
+        activity, reloads = self.calm(), fleet.each(ServiceMachine.reloads)
+        has_arrived = self.timed_edit(self.first)
+        self.set("name", Cell("" if has_arrived or activity != fleet.activity() else "an edit does not touch the daemon"))
+        self.judge("edit", has_arrived)
+
+        is_calm = self.stays_calm(self.calm())
+        count = max(m.reloads() - before for m, before in zip(fleet.machines, reloads))
+        self.set("idle", Cell("" if is_calm and count <= 2 else "one edit causes %d reloads or restarts" % count))
+        self.repair()
+
+        fleet.log("undo: " + self.last.must(UNDO))
+        self.wanted = original
+        self.judge("undo", self.arrives())
+
+    def edit_elsewhere(self):
+        self.judge("edit", self.timed_edit(self.last))
+
+    def view(self):
+        activity = self.calm()
+        self.last.must('vim --not-a-term -c "sleep 1" -c q "$file" >/dev/null')
+        is_calm = self.stays_calm(activity)
+        self.arrives()
+        self.judge("vim", is_calm, "the daemon is reloaded or restarted")
+
+    def burst(self):
+        for _ in range(8):
+            began = time.monotonic()
+            self.edit(self.first)
+            time.sleep(max(0, began + 1 - time.monotonic()))
+        self.judge("burst", self.arrives(1.5))
+
+    def typo(self):
+        fleet = self.fleet
+        fleet.each(lambda m: m.must("systemctl reset-failed"))  # earlier starts must not count toward systemd's limit
+        self.calm()
+        self.first.must("spoil")
+        if not fleet.service.hides_typo:
+            fleet.within(lambda: any(fleet.warnings()))
+        time.sleep(TYPO_SECONDS)
+        survives = fleet.within(lambda: fleet.numbers().count(None) <= 1, 1 / 5)
+        self.set("typo", Cell("" if survives else "%d daemons are down" % fleet.numbers().count(None)))
+        if fleet.within(lambda: any(fleet.warnings()), 0 if fleet.service.hides_typo else 1 / 5):
+            self.set("tells", Cell())
+        else:
+            is_swallowed = fleet.service.hides_typo and all(fleet.numbers())
+            self.set("tells", Cell("no machine warns", is_excused=is_swallowed))
+        self.edit(self.last, "mend; ")
+        self.judge("heals", self.arrives(1.5))
