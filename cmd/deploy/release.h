@@ -28,6 +28,8 @@ struct release_file {
     gid_t gid;
     mode_t special_bits; /* setuid, setgid and sticky */
     struct file_labels labels;
+    /* Set by plan_localize(): it gets another owner than in the source. */
+    bool is_reowned;
 };
 
 /* A zeroed struct is an empty release. */

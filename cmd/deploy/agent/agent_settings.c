@@ -29,7 +29,8 @@ static const struct flag keys[] = {
     KEY("machine", FLAG_TEXT, ""),     KEY("state", FLAG_TEXT, ""),
     KEY("report", FLAG_BOOL, "true"),  KEY("timeout", FLAG_DURATION, "30s"),
     KEY("install", FLAG_TEXT, "link"), KEY("keep", FLAG_LIST, ""),
-    KEY("ports", FLAG_TEXT, ""),       KEY("grace", FLAG_DURATION, "10s")};
+    KEY("ports", FLAG_TEXT, ""),       KEY("grace", FLAG_DURATION, "10s"),
+    KEY("units", FLAG_TEXT, ""),       KEY("interval", FLAG_DURATION, "5s")};
 
 const char *agent_settings_path(const char *service, const char *suffix,
                                 char ret[PATH_MAX])
@@ -41,7 +42,8 @@ const char *agent_settings_path(const char *service, const char *suffix,
     return path_join(m.etc, name, ret);
 }
 
-void agent_settings_write(const struct args *a, struct buf *to)
+void agent_settings_write(const struct args *a, const char *units,
+                          struct buf *to)
 {
     buf_printf(to,
                "# The settings of 'keelfs agent run %s'. Restart "
@@ -49,7 +51,9 @@ void agent_settings_write(const struct args *a, struct buf *to)
                a->words[0], a->words[0]);
     for (size_t i = 0; i < count_of(keys); i++) {
         const struct flag_setting *s = flags_setting(&a->flags, keys[i].name);
-        if (!args_given(a, keys[i].name)) {
+        const bool is_found =
+            strcmp(keys[i].name, "units") == 0 && units[0] != '\0';
+        if (!is_found && !args_given(a, keys[i].name)) {
             continue;
         }
         /* Quote each value as a JSON string, which is also valid YAML. */
@@ -60,24 +64,26 @@ void agent_settings_write(const struct args *a, struct buf *to)
         }
         if (keys[i].kind != FLAG_LIST) {
             buf_append_byte(to, ' ');
-            json_put_text(to, bytes_of(s->value));
+            json_put_text(to, bytes_of(is_found ? units : s->value));
         }
         buf_append_byte(to, '\n');
     }
 }
 
-void agent_settings_list_dropped(const char *path, const struct args *a,
+void agent_settings_list_dropped(const char *path, const char *draft,
                                  struct buf *to)
 {
-    struct flags old;
+    struct flags old, next;
     struct fault why;
     flags_init(&old, keys, count_of(keys));
-    const bool exists = flags_read_file(&old, path, &why) == ST_OK;
+    flags_init(&next, keys, count_of(keys));
+    const bool exists = flags_read_file(&old, path, &why) == ST_OK &&
+                        flags_read_file(&next, draft, &why) == ST_OK;
     for (size_t i = 0; exists && i < count_of(keys); i++) {
         const char *name = keys[i].name;
         const struct flag_setting *s = flags_setting(&old, name);
-        const struct flag_setting *new = flags_setting(&a->flags, name);
-        if (keys[i].kind != FLAG_LIST && !args_given(a, name) &&
+        const struct flag_setting *new = flags_setting(&next, name);
+        if (keys[i].kind != FLAG_LIST && !flags_given(&next, name) &&
             strcmp(s->value, keys[i].normal) != 0) {
             buf_printf(to, " --%s '%s'", name, s->value);
         }
@@ -93,6 +99,7 @@ void agent_settings_list_dropped(const char *path, const struct args *a,
         }
     }
     flags_fini(&old);
+    flags_fini(&next);
 }
 
 /* --- checking that the configured paths are safe --- */
@@ -216,10 +223,11 @@ static enum status check(const struct agent_settings *s, const char *file,
                              : "the setting 'ports' must list TCP ports or "
                                "addresses, such as 22,10.0.0.7:443");
     }
-    if (s->timeout_ms <= 0) {
+    if (s->timeout_ms <= 0 || s->interval_ms <= 0) {
         return fault_set(reterr, ST_INVALID,
-                         "the setting 'timeout' must be a positive time with a "
-                         "unit, such as 30s");
+                         "the setting '%s' must be a positive time with a "
+                         "unit, such as 30s",
+                         s->timeout_ms <= 0 ? "timeout" : "interval");
     }
     enum status st = check_directory("directory", s->directory, reterr);
     if (st == ST_OK) {
@@ -308,6 +316,7 @@ enum status agent_settings_read(const char *path, const char *service,
     *ret = (struct agent_settings){
         .timeout_ms = flags_duration_ns(&f, "timeout") / 1000000,
         .grace_ms = flags_duration_ns(&f, "grace") / 1000000,
+        .interval_ms = flags_duration_ns(&f, "interval") / 1000000,
         .reports = flags_bool(&f, "report"),
         .installs_files = strcmp(flags_text(&f, "install"), "files") == 0};
     if (st == ST_OK && !ret->installs_files &&
@@ -329,6 +338,7 @@ enum status agent_settings_read(const char *path, const char *service,
     ret->check = copy_text(ret, flags_text(&f, "check"));
     ret->reload = copy_text(ret, flags_text(&f, "reload"));
     ret->health = copy_text(ret, flags_text(&f, "health"));
+    ret->units = copy_text(ret, flags_text(&f, "units"));
     ret->machine = flags_given(&f, "machine")
                        ? copy_text(ret, flags_text(&f, "machine"))
                        : machine_own_name(&ret->arena);

@@ -12,6 +12,7 @@
 struct agent_settings {
     const char *directory, *state; /* absolute, without a trailing slash */
     const char *check, *reload, *health; /* shell commands; "" if not set */
+    const char *units; /* that must run; separated by spaces */
     const char *machine;
     const char *ports; /* separated by commas */
     const char **keep; /* patterns of files that no release changes */
@@ -19,6 +20,7 @@ struct agent_settings {
     const char *warning; /* names the patterns that cannot match, or is "" */
     int64_t timeout_ms;  /* time limit for each command */
     int64_t grace_ms;    /* how long `health` may fail after a reload */
+    int64_t interval_ms; /* between health tests outside deployments */
     bool reports, installs_files;
     struct arena arena;
 };
@@ -36,10 +38,12 @@ enum status agent_settings_read(const char *path, const char *service,
 enum status agent_settings_check_others(const struct agent_settings *s,
                                         const char *service,
                                         struct fault *reterr) MUST_USE;
-/* Appends the flags for the settings that the file has and `a` lacks. */
-void agent_settings_list_dropped(const char *path, const struct args *a,
+/* Appends the flags for the settings that the file has and `draft` lacks. */
+void agent_settings_list_dropped(const char *path, const char *draft,
                                  struct buf *to);
-/* Appends a settings file with the flags that `keelfs agent add` was given. */
-void agent_settings_write(const struct args *a, struct buf *to);
+/* Appends a settings file with the flags that `keelfs agent add` was given, and
+ * with the units that it has found, which may be "". */
+void agent_settings_write(const struct args *a, const char *units,
+                          struct buf *to);
 
 #endif

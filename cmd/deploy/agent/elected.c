@@ -7,12 +7,11 @@
 #include "admin/deploy/leaders.h"
 #include "cmd/service/service.h"
 #include "lib/base/file.h"
+#include "lib/pki/fields.h"
 
-/* `name` ends at a slash or a NUL. */
-static enum status check(const char *name, int64_t since_ns,
+static enum status check(const char *name, int size, int64_t since_ns,
                          struct fault *reterr)
 {
-    const int size = (int)strcspn(name, "/");
     char dir[PATH_MAX], path[PATH_MAX];
     scoped_buf why = {0};
     struct stat file;
@@ -34,13 +33,20 @@ static enum status check(const char *name, int64_t since_ns,
 }
 
 enum status elected_check(const char *name, const char *health,
-                          int64_t since_ns, struct fault *reterr)
+                          const struct units *daemons, int64_t since_ns,
+                          struct fault *reterr)
 {
-    enum status st = check(name, since_ns, reterr);
+    enum status st = check(name, (int)strlen(name), since_ns, reterr);
+    for (size_t i = 0; st == ST_OK && i < daemons->count; i++) {
+        const char *id = fields_get(&daemons->all[i], "Id");
+        const char *suffix = strrchr(id, '.');
+        st = suffix != NULL ? check(id, (int)(suffix - id), since_ns, reterr)
+                            : ST_OK;
+    }
     for (const char *at = health;
          st == ST_OK && (at = strstr(at, LEADERS_STATE)) != NULL;) {
         at += strlen(LEADERS_STATE);
-        st = check(at, since_ns, reterr);
+        st = check(at, (int)strcspn(at, "/"), since_ns, reterr);
     }
     return st;
 }

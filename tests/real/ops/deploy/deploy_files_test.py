@@ -126,6 +126,22 @@ def owners_stay_unless_the_deployer_chooses_them(base):
 
 
 @test(limit=60)
+def a_new_private_file_that_gets_another_owner_is_named(base):
+    rig.need_root("changing owners")
+    with Site(base) as s:
+        a, = s.start("a", install="files")
+        files = {"acl": ("nobody", "root", 0o600), "key": ("root", "daemon", 0o640), "public": ("nobody", "root", 0o644),
+                 "roots": ("root", "daemon", 0o600), "version": ("nobody", "root", 0o600)}
+        source = write(s.source("one"), dict.fromkeys(files, "one"))
+        for name, (user, group, mode) in files.items():
+            shutil.chown(source / name, user, group)
+            (source / name).chmod(mode)
+        s.launch(source, "--dry-run").ends(0, "a: installs the private acl as root:root, key as root:root (", "--owner source)")
+        expect("private" not in s.launch(source, "--owner", "source").ends(0), "a file that keeps its owner is named")
+        expect_equal(((a.directory / "acl").owner(), (a.directory / "key").group()), ("nobody", "daemon"))
+
+
+@test(limit=60)
 def a_file_that_becomes_public_is_named(base):
     with Site(base) as s:
         a, = s.start("a", install="files")

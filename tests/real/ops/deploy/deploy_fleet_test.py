@@ -28,6 +28,28 @@ def health_is_tested_before_a_trial_and_after_a_rollback(base):
         expect("unhealthy" not in s.get("machines/a"), "the fixed service is reported as unhealthy")
 
 
+@test(limit=120)
+def health_is_tested_after_a_deployment_and_only_a_change_is_written(base):
+    def revision():
+        return json.loads(s.keelfs("get", "none", "-w", "json"))["header"]["revision"]
+
+    def expect_no_write():
+        before, count = revision(), len(a.events("health"))
+        tap.wait_until(lambda: len(a.events("health")) >= count + 3, 60, "more tests")
+        expect_equal(revision(), before, "the revision")
+    with Site(base) as s:
+        a, = s.start("a", install="files", commands=("health",), interval="100ms")
+        s.deploy("one")
+        expect_no_write()
+        a.stop()
+        a.start()
+        (a.directory / "fail-health").touch()
+        s.reports(a, "unhealthy: health failed")
+        expect_no_write()
+        (a.directory / "fail-health").unlink()
+        tap.wait_until(lambda: "unhealthy" not in s.get("machines/a"), 60, "the report of the recovery", pause=0.1)
+
+
 @test(limit=60)
 def a_service_gets_time_to_start(base):
     with Site(base) as s:
@@ -96,6 +118,10 @@ def status_names_the_machines_that_need_attention(base):
         done = m.attempt("agent", "add", "app", "--directory", m.root + "/conf", "--install", "files", "--keep", "a,b",
                          "--keep", "c", "--health", "! test -e %s/dead" % m.root)
         expect(done.returncode == 0 and "is now a directory" in done.stderr, done.stderr)
+    add = ("agent", "add", "unchecked", "--directory", member.root + "/other")
+    expect("nothing will notice" in member.attempt(*add).stderr, "no warning of an agent without a check")
+    expect("nothing will notice" not in member.attempt(*add, "--health", "").stderr, "a warning despite --health ''")
+    member.run("agent", "remove", "unchecked")
     expect("overlaps" in member.run("agent", "add", "site", "--directory", str(conf / "d"), status=1), "a nested link")
     expect("--install files" in member.run("agent", "add", "app", "--directory", str(conf), status=1), "a conversion")
     agent = start_agent(member)

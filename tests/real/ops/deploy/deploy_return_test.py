@@ -132,7 +132,7 @@ def agent_add_names_dropped_settings_and_useless_patterns(base):
     with Site(base) as s:
         def add(*flags):
             return subprocess.run([rig.keelfs(), "agent", "add", "app", "--endpoints", s.endpoints, "--install", "files",
-                                   "--directory", base + "/app", *flags], env={**os.environ, "KEELFS_ROOT": base},
+                                   "--directory", base + "/app", "--health=", *flags], env={**os.environ, "KEELFS_ROOT": base},
                                   check=True, capture_output=True, text=True).stderr
         said = add("--check=true", "--reload=true", "--keep=a", "--keep=/b/*.key", "--keep=c/")
         expect("Warning" not in said, said)

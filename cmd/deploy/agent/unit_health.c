@@ -1,0 +1,163 @@
+#include "cmd/deploy/agent/unit_health.h"
+
+#include <limits.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "cmd/common/child.h"
+#include "cmd/election/cgroup.h"
+#include "cmd/local/daemon_units.h"
+#include "cmd/local/service_search.h"
+#include "lib/base/text.h"
+#include "lib/pki/fields.h"
+
+/* systemd has a link here for each active unit, to the ID of its run. */
+#define RUNS "/run/systemd/units"
+
+enum condition { WELL, CHANGING, STOPPED, FAILED, RESTARTING };
+static const char *const complaints[] = {[CHANGING] = "is starting or stopping",
+                                         [STOPPED] = "is not running",
+                                         [FAILED] = "has failed",
+                                         [RESTARTING] = "keeps restarting"};
+
+/* A job runs only now and then, and an election supervises its own service. */
+static bool is_exempt(const struct buf *unit)
+{
+    return unit_is_job(unit) || daemon_is_elected("", unit);
+}
+
+static enum condition condition_of(const struct buf *unit)
+{
+    const bool starts_on_demand = !fields_has(unit, "TriggeredBy", "") ||
+                                  fields_has(unit, "Type", "dbus");
+    const bool is_changing = !fields_has(unit, "Job", "") ||
+                             fields_has(unit, "ActiveState", "deactivating");
+    /* The unit of an init script stays active after its last process. */
+    const bool has_lost_its_processes =
+        fields_has(unit, "SubState", "exited") &&
+        !fields_has(unit, "Type", "oneshot");
+    if (is_exempt(unit)) {
+        return WELL;
+    }
+    switch (unit_state_of(unit)) {
+    case UNIT_RUNNING:
+        return has_lost_its_processes ? STOPPED : WELL;
+    case UNIT_STARTING:
+        return CHANGING;
+    case UNIT_STOPPED:
+        return is_changing ? CHANGING : starts_on_demand ? WELL : STOPPED;
+    case UNIT_FAILED:
+        return FAILED;
+    case UNIT_RESTARTING:
+        return RESTARTING;
+    }
+    unreachable("an unknown state of a unit");
+}
+
+/* Appends a text that changes whenever a daemon starts or ends. */
+static void describe_runs(const struct units *daemons, struct buf *to)
+{
+    for (size_t i = 0; i < daemons->count; i++) {
+        const struct buf *unit = &daemons->all[i];
+        char path[PATH_MAX], run[64] = "";
+        scoped_buf pids = {0};
+        if (!is_exempt(unit)) {
+            (void)snprintf(path, sizeof path, RUNS "/invocation:%s",
+                           fields_get(unit, "Id"));
+            (void)!readlink(path, run, sizeof run - 1);
+            cgroup_list(fields_get(unit, "ControlGroup"), &pids);
+        }
+        buf_printf(to, "%d %s %d\n", is_exempt(unit), run, pids.size > 0);
+    }
+}
+
+void unit_health_fini(struct unit_health *h)
+{
+    buf_fini(&h->runs);
+    arena_fini(&h->arena);
+    *h = (struct unit_health){0};
+}
+
+enum status unit_health_check(struct unit_health *h, const char *names,
+                              struct fault *reterr)
+{
+    /* The runs are read first, so that no end is missed between the two. */
+    scoped_buf runs = {0};
+    describe_runs(&h->daemons, &runs);
+    unit_health_fini(h);
+    if (!daemons_read(&h->arena, names, &h->daemons) || h->daemons.count == 0) {
+        return fault_set(reterr, ST_IO, "systemd does not report on %.200s",
+                         names);
+    }
+    for (size_t i = 0; i < h->daemons.count; i++) {
+        const enum condition c = condition_of(&h->daemons.all[i]);
+        if (c != WELL) {
+            return fault_set(reterr, c == CHANGING ? ST_BUSY : ST_INVALID,
+                             "%s %s", fields_get(&h->daemons.all[i], "Id"),
+                             complaints[c]);
+        }
+    }
+    buf_append(&h->runs, buf_bytes(&runs));
+    return ST_OK;
+}
+
+bool unit_health_is_unchanged(const struct unit_health *h)
+{
+    scoped_buf runs = {0};
+    describe_runs(&h->daemons, &runs);
+    return h->runs.size > 0 && access(RUNS, X_OK) == 0 &&
+           bytes_equal(buf_bytes(&runs), buf_bytes(&h->runs));
+}
+
+static void add_name(struct buf *list, const struct buf *unit)
+{
+    buf_printf(list, "%s%s", list->size > 0 ? " " : "", fields_get(unit, "Id"));
+}
+
+/* A group whose daemons are all in use is named itself, because their names may
+ * change with an upgrade. */
+static void choose_daemons(const struct buf *unit, struct buf *to)
+{
+    scoped_arena arena = {0};
+    struct units daemons;
+    const size_t size = to->size;
+    size_t count = 0;
+    (void)daemons_read(&arena, fields_get(unit, "Id"), &daemons);
+    for (size_t i = 0; i < daemons.count; i++) {
+        if (!unit_is_job(&daemons.all[i]) &&
+            condition_of(&daemons.all[i]) != STOPPED) {
+            add_name(to, &daemons.all[i]);
+            count++;
+        }
+    }
+    if (count > 0 && count == daemons.count) {
+        buf_resize(to, size);
+        add_name(to, unit);
+    }
+}
+
+enum status unit_health_choose(const char *service, struct buf *to,
+                               struct fault *reterr)
+{
+    scoped_arena arena = {0};
+    struct units found;
+    const enum status st = search_units(&arena, service, &found, reterr);
+    for (size_t i = 0; st == ST_OK && i < found.count; i++) {
+        choose_daemons(&found.all[i], to);
+    }
+    return st == ST_OK && to->size == 0
+               ? fault_set(reterr, ST_NOT_FOUND,
+                           "no service called %s is running", service)
+               : st;
+}
+
+bool unit_health_system_is_changing(void)
+{
+    scoped_buf state = {0};
+    /* It prints the state even if it fails. */
+    (void)child_capture(
+        (const char *[]){"systemctl", "is-system-running", NULL}, &state);
+    return strcmp(buf_text(&state), "initializing\n") == 0 ||
+           strcmp(buf_text(&state), "starting\n") == 0 ||
+           strcmp(buf_text(&state), "stopping\n") == 0;
+}
