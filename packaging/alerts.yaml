@@ -153,6 +153,13 @@ groups:
           summary: "the cluster has the problem {{ $labels.code }}"
           description: "Run 'keelfs status' on a member, which gives the fix."
 
+      - alert: ServiceFailed
+        expr: max by (kind, name) (keelfs_service_machines{job="etcd", state="failing"}) > 0
+        for: 2m
+        annotations:
+          summary: "{{ $labels.name }} ({{ $labels.kind }}) has failed on {{ $value }} of the machines"
+          description: "Run 'keelfs status' on a member, which names the machines and gives the fix."
+
       - alert: DeploymentIncomplete
         expr: max by (problem) (keelfs_deploy_problems{job="etcd"}) > 0
         for: 15m

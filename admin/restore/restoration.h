@@ -24,7 +24,7 @@ struct restoration {
     bool ignores_old_members;
     void (*on_progress)(void *arg, uint64_t done, uint64_t all);
 
-    /* Results. The caller frees `ca` and `services`, even after a failure. */
+    /* Results. The caller frees `ca` and the buffers, even after a failure. */
     struct pki_ca *ca;
     enum restoration_source source;
     bool has_recovery_key; /* the store has `ca`, encrypted to a recovery key */
@@ -33,6 +33,9 @@ struct restoration {
     int64_t revision;
     uint64_t keys_count;
     struct buf services; /* a line for each deployed service's stable release */
+    /* For each other member, "NAME PEER-URL REPORT" and a NUL. See
+     * admin/status/service_report.h for the report. */
+    struct buf members;
 };
 
 /* Returns ST_EXISTS if the directory has data. */

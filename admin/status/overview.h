@@ -4,6 +4,7 @@
 #ifndef ADMIN_STATUS_OVERVIEW_H
 #define ADMIN_STATUS_OVERVIEW_H
 
+#include "admin/status/service_report.h"
 #include "lib/base/arena.h"
 #include "lib/base/buf.h"
 #include "lib/base/fault.h"
@@ -46,6 +47,7 @@ struct machine_row {
     enum tls_cause tls_cause; /* of that failure */
     bool has_responded;       /* if only with an error */
     bool is_new;              /* the member has not published its name yet */
+    const char *services;     /* see service_report.h */
     const char *peer_address; /* "" if unknown */
     /* The responding members that have no connection to it, or "". */
     const char *unconnected;
@@ -57,11 +59,6 @@ struct client_row {
     const char *user;
     int64_t expires_s;
     int64_t lifetime_s; /* 0 if a release before 0.6.0 issued it */
-};
-
-/* One of keelfs's units on this machine, such as keelfs-share@nginx. */
-struct service_row {
-    const char *unit, *kind, *name, *state;
 };
 
 /* The values are the exit statuses of `keelfs status`. */
@@ -94,8 +91,10 @@ struct overview {
     struct client_row *clients;
     struct problem *problems; /* the most severe first */
     size_t machines_count, clients_count, problems_count, problems_capacity;
-    struct service_row *services; /* only `keelfs status` has them */
-    size_t services_count;
+    struct service_row *services; /* this machine's, for `keelfs status` */
+    struct service_group *groups; /* all machines', see service_groups.h */
+    size_t services_count, groups_count;
+    size_t names_max; /* how many machines of a group are named */
     size_t voters, voters_up;
     /* The store's size and quota on the member whose store is fullest. */
     int64_t used_bytes, quota_bytes;
@@ -153,6 +152,7 @@ char *overview_flag_duration(int64_t seconds, char ret[32]);
 /* --- JSON and metrics (overview_json.c) --- */
 
 void overview_write_json(const struct overview *o, struct buf *to);
+/* Call this before service_groups_diagnose(), whose problems do not count. */
 void overview_write_metrics(const struct overview *o, struct buf *to);
 
 #endif

@@ -4,7 +4,7 @@
 #include <signal.h>
 #include <stdlib.h>
 
-#include "admin/status/overview.h"
+#include "admin/status/service_groups.h"
 #include "lib/base/must.h"
 #include "lib/net/loop.h"
 
@@ -32,8 +32,10 @@ static void *collect(void *arg)
     struct overview_cache *c = arg;
     struct overview o;
     overview_collect(c->dir, c->peer_url, OVERVIEW_TIMEOUT_MS, &o);
-    overview_write_json(&o, &c->next.json);
+    service_groups_gather(&o);
     overview_write_metrics(&o, &c->next.metrics);
+    service_groups_diagnose(&o, SEVERITY_NOTE, NULL);
+    overview_write_json(&o, &c->next.json);
     overview_fini(&o);
     c->next.at_ns = loop_now_ns();
     return NULL;

@@ -2,7 +2,7 @@
  * docs/operations/MONITORING.md describes. An unknown value is null. */
 
 #include "admin/status/elected_services.h"
-#include "admin/status/overview.h"
+#include "admin/status/service_groups.h"
 #include "lib/base/json_writer.h"
 #include "lib/base/text.h"
 
@@ -49,6 +49,28 @@ static void put_services(struct json_writer *w, const struct overview *o)
     json_close(w);
 }
 
+static void put_groups(struct json_writer *w, const struct overview *o)
+{
+    json_open_array(w, "all_services");
+    for (size_t i = 0; i < o->groups_count; i++) {
+        const struct service_group *g = &o->groups[i];
+        json_open_object(w, NULL);
+        json_add_optional(w, "kind", g->row.kind);
+        json_add_optional(w, "name", g->row.name);
+        json_add_optional(w, "state", g->row.state);
+        json_add_optional(w, "code", g->row.code != NULL ? g->row.code : "");
+        json_add_optional(w, "fix", g->fix);
+        json_add_int(w, "count", (int64_t)g->count);
+        json_open_array(w, "machines");
+        for (size_t k = 0; k < g->count && k < o->names_max; k++) {
+            json_add_optional(w, NULL, g->machines[k]->name);
+        }
+        json_close(w);
+        json_close(w);
+    }
+    json_close(w);
+}
+
 void overview_write_json(const struct overview *o, struct buf *to)
 {
     const enum severity worst = overview_severity(o);
@@ -89,6 +111,7 @@ void overview_write_json(const struct overview *o, struct buf *to)
     }
     json_close(w);
     put_services(w, o);
+    put_groups(w, o);
     json_open_array(w, "problems");
     for (size_t i = 0; i < o->problems_count; i++) {
         const struct problem *p = &o->problems[i];
@@ -102,8 +125,32 @@ void overview_write_json(const struct overview *o, struct buf *to)
     json_finish(w);
 }
 
+static void write_services_metric(const struct overview *o, struct buf *to)
+{
+    size_t count = 0;
+    buf_puts(to, "# HELP keelfs_service_machines The machines on which a "
+                 "service or mount is in that state.\n"
+                 "# TYPE keelfs_service_machines gauge\n");
+    for (size_t i = 0; i < o->groups_count; i++) {
+        const struct service_group *g = &o->groups[i];
+        count += g->count;
+        if (i + 1 < o->groups_count && service_groups_match(g, g + 1) &&
+            strcmp(g->row.state, g[1].row.state) == 0) {
+            continue; /* they differ only in their codes */
+        }
+        buf_printf(to, "keelfs_service_machines{kind=\"%s\",name=\"",
+                   g->row.kind);
+        for (const char *c = g->row.name; *c != '\0'; c++) {
+            buf_printf(to, "%s%c", *c == '\\' ? "\\" : "", *c);
+        }
+        buf_printf(to, "\",state=\"%s\"} %zu\n", g->row.state, count);
+        count = 0;
+    }
+}
+
 void overview_write_metrics(const struct overview *o, struct buf *to)
 {
+    write_services_metric(o, to);
     buf_puts(to, "# HELP keelfs_status_problems The cluster's problems; "
                  "'keelfs status' checks more.\n"
                  "# TYPE keelfs_status_problems gauge\n");

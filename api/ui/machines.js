@@ -1,4 +1,5 @@
-// The machines and problems that `keelfs status` shows.  The section is hidden while health.machines is null.
+// The machines, services and problems that `keelfs status` shows.  The section
+// is hidden while health.machines is null.
 import { el, fill, size, table } from "./dom.js";
 import { health } from "./health.js";
 
@@ -32,6 +33,30 @@ const machineRow = (m, urls) => el("tr", {},
 const problemLine = p => el(p.severity === "note" ? "p.state" : "p.wrong", {},
   el("strong", {}, `${p.severity[0].toUpperCase()}${p.severity.slice(1)}: ${p.text}.`), ` Fix: ${p.fix}`);
 
+const KINDS = {
+    leader : "election",
+    register : "registration",
+    render : "rendered file"
+};
+const MARKS = {
+    failing : ".ill",
+    running : ".well",
+    mounted : ".well",
+    leading : ".well",
+    standby : ".well"
+};
+
+const serviceRow = s => el(
+    "tr", {}, el("th", {scope : "row"}, s.name ?? "all others"),
+    el("td.whole", {}, s.name ? KINDS[s.kind] ?? s.kind : "–"),
+    el("td", {},
+       el(`span.health${MARKS[s.state] ?? ""}`, {},
+          s.state.replace("unreported", "not reported"))),
+    el("td", {}, s.machines.join(", "),
+       s.count > s.machines.length ? ` and ${s.count - s.machines.length} more`
+                                   : ""),
+    el("td", {}, s.fix ?? "–"));
+
 // A member has no name until it has started, but its peer URL has the machine's host.
 const hostOf = address => address.replace(/^\w+:\/\//, "").replace(/:\d+$/, "");
 const isMachine = (member, machine) => (member.name ? member.name === machine.name
@@ -41,7 +66,11 @@ export class MachinesSection {
   constructor() {
     this.problems = el("div");
     this.table = el("div");
-    this.element = el("section", {}, el("h2", {}, "Machines"), this.problems, this.table);
+    this.services = el("div");
+    this.element = el(
+        "div", {},
+        el("section", {}, el("h2", {}, "Machines"), this.problems, this.table),
+        el("section", {}, el("h2", {}, "Services"), this.services));
     this.element.hidden = true;
   }
 
@@ -62,10 +91,16 @@ export class MachinesSection {
     fill(this.table, table("Machines", COLUMNS, rows),
       hidden > 0 ? el("p.state", {}, `More machines: ${hidden}. To list them: keelfs status --all`) : null);
     this.table.firstChild.scrollLeft = scrolled;
-    const shown = JSON.stringify(health.problems);
+    const shown = JSON.stringify([ health.problems, health.services ]);
     if (shown !== this.shown) { // keeps the selection of a user who copies a command
       this.shown = shown;
       fill(this.problems, health.problems.map(problemLine));
+      fill(this.services, table("Services",
+                                [
+                                    "Service", "Kind", "State", "Machines",
+                                    "Fix, on those machines"
+                                ],
+                                health.services.map(serviceRow)));
     }
     return [...left];
   }

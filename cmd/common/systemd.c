@@ -3,6 +3,7 @@
 #include "cmd/common/systemd.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <stddef.h>
 #include <stdio.h>
@@ -143,6 +144,12 @@ bool notify_with_fd(const char *text, int fd)
     }
     const bool is_sent = sendmsg(n->fd, &m, MSG_NOSIGNAL) >= 0;
     notify_free(n);
+    const int wake = strstr(text, "STATUS=") != NULL
+                         ? open(REPORTER_WAKE, O_RDONLY | O_CLOEXEC)
+                         : -1;
+    if (wake >= 0) {
+        (void)close(wake);
+    }
     return is_sent;
 }
 

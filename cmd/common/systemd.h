@@ -20,6 +20,9 @@
 #define UNIT_WORKING     "Working" /* a registration or a rendered file */
 #define UNIT_REDEPLOY    " is missing; deploy it again" /* after a path */
 
+/* Opening this file tells cmd/status/reporter.c that a status text is new. */
+#define REPORTER_WAKE "/run/keelfs-report/wake"
+
 struct notify;
 
 /* Reads NOTIFY_SOCKET, WATCHDOG_USEC and WATCHDOG_PID. Returns NULL if there is

@@ -20,6 +20,7 @@
 #include "cmd/server/server.h"
 #include "cmd/server/snapshot.h"
 #include "cmd/share/commands.h"
+#include "cmd/status/reporter.h"
 #include "cmd/status/status.h"
 
 #define ETCDCTL_FORMATS  (CTL_JSON | CTL_FIELDS | CTL_PROTOBUF | CTL_STRICT)
@@ -794,6 +795,12 @@ static const struct ctl_command internal[] = {
      .example = "prepare keelfs.service",
      .connection = CTL_NO_CLUSTER,
      .run = ctl_guard,
+     .is_exact = true},
+    {.name = "reporter",
+     .help = "Watch this machine's services for 'keelfs status'; systemd runs "
+             "this",
+     .connection = CTL_NO_CLUSTER,
+     .run = ctl_reporter,
      .is_exact = true},
     {.name = "leader",
      .words = "prepare|elect|run|end SERVICE",

@@ -7,7 +7,11 @@
 #include <sys/stat.h>
 
 #include "admin/status/elected_services.h"
+#include "admin/status/report.h"
+#include "cmd/local/daemon_units.h"
 #include "lib/base/plural.h"
+#include "lib/base/quote.h"
+#include "lib/base/text.h"
 
 /* Whether the unit is masked, or an edit may have chosen another lock or
  * cluster. */
@@ -84,11 +88,84 @@ void elections_check(const struct machine *m, struct overview *o)
                 "the elected service %s runs nowhere: it has had no candidate "
                 "for over a minute\n"
                 "systemctl restart keelfs-leader@%s; if the service is no "
-                "longer needed, disable that unit",
-                name, name);
+                "longer needed: keelfs disable election %s",
+                name, name, name);
         }
     }
     globfree(&found);
+}
+
+/* --- services that run without their election --- */
+
+enum { PART_ELECTION, PART_SERVICE, PART_TIMER, PARTS };
+
+/* A member that has just joined may not know the locks yet. */
+static char *elected_names(struct overview *o)
+{
+    const struct buf *newest = &(struct buf){0};
+    for (size_t i = 0; i < o->machines_count; i++) {
+        const struct buf *report = &o->machines[i].report;
+        if (!fields_has(report, REPORT_ELECTIONS, "") &&
+            fields_number(report, "applied") >=
+                fields_number(newest, "applied")) {
+            newest = report;
+        }
+    }
+    return arena_text(&o->arena,
+                      bytes_of(fields_get(newest, REPORT_ELECTIONS)));
+}
+
+/* A masked election says that this machine runs the service on its own. */
+static bool runs_unelected(const struct machine *m,
+                           const struct buf parts[PARTS])
+{
+    const struct buf *election = &parts[PART_ELECTION];
+    const bool takes_part = !fields_has(election, "Job", "") ||
+                            !(fields_has(election, "ActiveState", "inactive") ||
+                              fields_has(election, "ActiveState", "failed"));
+    const bool runs = fields_has(&parts[PART_SERVICE], "ActiveState", "active");
+    const bool is_scheduled =
+        fields_has(&parts[PART_TIMER], "ActiveState", "active") &&
+        !daemon_stands_by(m->root, &parts[PART_SERVICE]);
+    return (runs || is_scheduled) && !takes_part &&
+           !fields_has(election, "LoadState", "masked");
+}
+
+void elections_check_missing(const struct machine *m, struct overview *o)
+{
+    scoped_buf names = {0};
+    struct units units = {0};
+    char *rest = elected_names(o);
+    const char **elected =
+        (const char **)arena_new(&o->arena, strlen(rest) + 1, sizeof *elected);
+    size_t count = 0;
+    for (const char *name; (name = strsep(&rest, ",")) != NULL;) {
+        /* systemctl refuses a template, and escapes a slash. */
+        if (service_name_is_valid(name) &&
+            fnmatch("@(*/*|@*|*@)", name, FNM_EXTMATCH) != 0) {
+            buf_printf(&names,
+                       "keelfs-leader@%s.service%c%s.service%c%s.timer%c", name,
+                       0, name, 0, name, 0);
+            elected[count++] = name;
+        }
+    }
+    if (count == 0 || !units_read(&o->arena, &names, &units) ||
+        units.count != count * PARTS) {
+        return;
+    }
+    for (size_t i = 0; i < count; i++) {
+        scoped_buf word = {0};
+        quote_shell_word(&word, elected[i]);
+        if (runs_unelected(m, &units.all[i * PARTS])) {
+            overview_add_problem(
+                o, SEVERITY_WARNING, "election_missing",
+                "%s runs on this machine without the election that other "
+                "machines hold for it\nkeelfs enable election %s, with their "
+                "flags; if it is meant to run here as well: systemctl mask "
+                "keelfs-leader@%s",
+                elected[i], buf_text(&word), buf_text(&word));
+        }
+    }
 }
 
 void elections_print(const struct overview *o)

@@ -10,6 +10,7 @@ struct finding {
     struct service_row row;
     const struct buf *unit; /* see units.h */
     const char *word;       /* the row's name, quoted for a shell */
+    struct buf *daemons;    /* gets the names of the services that were read */
     enum severity severity;
     const char *code;    /* NULL if there is no problem */
     const char *problem; /* its text, a newline, and its fix */

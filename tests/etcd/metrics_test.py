@@ -264,6 +264,15 @@ def one_failed_save_raises_an_alert(addresses: list[str]) -> None:
 
 
 @tap.test(limit=200)
+def a_failed_service_raises_one_alert(addresses: list[str]) -> None:
+    inputs = [{"series": 'keelfs_service_machines{job="etcd",instance="%s",kind="share",name="%s",state="%s"}' % (i, name, state),
+               "values": "1+0x130"} for i in "ab" for name, state in (("x", "failing"), ("x", "running"), ("y", "unreported"))]
+    promtool(inputs, {"promql_expr_test": [{
+        "expr": 'count by (name) (ALERTS{alertname="ServiceFailed",alertstate="firing"})', "eval_time": times_of(130),
+        "exp_samples": [{"labels": '{name="x"}', "value": 1}]}]}, ALERTS)
+
+
+@tap.test(limit=200)
 def a_problem_of_status_raises_one_alert_unless_it_is_a_note(addresses: list[str]) -> None:
     rig.need_program("promtool")
     inputs = [{"series": 'keelfs_status_problems{job="etcd",instance="%s",code="c",severity="%s"}' % (instance, severity),

@@ -302,7 +302,7 @@ def the_web_page_shows_the_same_machines(base):
                 b.shot("%s-%s.png" % (os.environ["SCREENSHOT"], view))
         b.sees("keelfs machine remove " + n3.id(), web.id(), limit=30)
         names = b.js("return [...document.querySelectorAll('tbody th')].map(cell => cell.firstChild.data)")
-        expect_equal(names, ["n1", "n2", "n3", "web"], "the rows of all tables")
+        expect_equal(names, ["n1", "n2", "n3", "web", "all others"], "the rows of all tables")
         rows = b.js("return [...document.querySelectorAll('[aria-label=Machines] tbody tr')]"
                     ".map(row => [row.cells[0].firstChild.data, row.cells[2].textContent])")
         expect_equal(rows[:3], [["n1", "up"], ["n2", "up"], ["n3", "down"]])

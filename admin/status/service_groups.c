@@ -1,0 +1,197 @@
+#include "admin/status/service_groups.h"
+
+#include "lib/base/quote.h"
+#include "lib/base/text.h"
+
+/* These bound the output, whatever the machines report. */
+#define GROUPS_MAX   2000
+#define PROBLEMS_MAX 10
+
+/* The last row stands for all other codes. */
+static const struct failure {
+    const char *code, *verb;
+    const char *command; /* of systemctl; NULL if a restart would not help */
+} failures[] = {{"mount_not_running", "is gone", "restart"},
+                {"shared_service_failed", "has failed", "restart"},
+                {"reload_failed", "has failed to reload", "reload-or-restart"},
+                {"share_not_started", "is not shared", "restart"},
+                {"share_waiting", "lacks its shared directory", NULL},
+                {"share_held_back", "has a change held back", NULL},
+                {"busy_file", "has a file that keeps changing", NULL},
+                {"elected_service_failed", "has failed", NULL},
+                {"unit_failed", "does not work", "restart"},
+                {"other", "has a problem", NULL}};
+
+static const struct failure *failure_of(const struct service_row *row)
+{
+    size_t i = 0;
+    while (i + 1 < count_of(failures) &&
+           strcmp(failures[i].code, row->code) != 0) {
+        i++;
+    }
+    return &failures[i];
+}
+
+static const char *fix_of(struct arena *arena, const struct service_row *row)
+{
+    const char *command = failure_of(row)->command;
+    scoped_buf fix = {0};
+    buf_puts(&fix, "for the cause: keelfs status");
+    if (strcmp(row->kind, "agent") == 0) {
+        buf_puts(&fix, "; for its health: keelfs deploy ");
+        quote_shell_word(&fix, row->name);
+        buf_puts(&fix, " --status");
+    } else if (command != NULL) {
+        buf_printf(&fix, "; after the repair: systemctl %s ", command);
+        quote_shell_word(&fix, row->culprit);
+    }
+    return arena_text(arena, buf_bytes(&fix));
+}
+
+/* --- merging the reports --- */
+
+/* A row is parsed only when it is first seen, so a uniform fleet is cheap. */
+static void add_row(struct arena *arena, struct omap *groups, struct bytes text,
+                    const struct machine_row *m)
+{
+    struct omap_node *n = omap_find(groups, text);
+    if (n == NULL) {
+        struct service_group *added = arena_new(arena, 1, sizeof *added);
+        if (!service_row_parse(arena, text, &added->row)) {
+            return;
+        }
+        added->fix = "";
+        if (added->row.code != NULL) {
+            added->row.code = failure_of(&added->row)->code;
+            added->fix = fix_of(arena, &added->row);
+        }
+        n = &added->node;
+        n->key = text;
+        must(omap_insert(groups, n) == NULL);
+    }
+    struct service_group *g = container_of(n, struct service_group, node);
+    if (g->count == 0 || g->machines[g->count - 1] != m) {
+        g->machines = (const struct machine_row **)arena_grow(
+            arena, (void *)g->machines, g->count, &g->capacity,
+            sizeof *g->machines);
+        g->machines[g->count++] = m;
+    }
+}
+
+bool service_groups_match(const struct service_group *a,
+                          const struct service_group *b)
+{
+    return strcmp(a->row.name, b->row.name) == 0 &&
+           strcmp(a->row.kind, b->row.kind) == 0;
+}
+
+enum rank { RANK_FAILURE, RANK_UNIT, RANK_REST };
+
+/* "failing" is the first state in the alphabet, so a service's first group
+ * tells whether it has a failure. */
+static enum rank rank_of(const struct service_row *first)
+{
+    const bool is_unit =
+        first->name[0] != '\0' && strcmp(first->kind, "mount") != 0;
+    return first->code != NULL ? RANK_FAILURE : is_unit ? RANK_UNIT : RANK_REST;
+}
+
+static void list_groups(struct overview *o, const struct omap *groups,
+                        enum rank rank)
+{
+    const struct service_group *first = NULL;
+    for (struct omap_node *n = omap_first(groups);
+         n != NULL && o->groups_count < GROUPS_MAX; n = omap_next(n)) {
+        const struct service_group *g =
+            container_of(n, struct service_group, node);
+        first = first != NULL && service_groups_match(first, g) ? first : g;
+        if (rank_of(&first->row) == rank) {
+            o->groups[o->groups_count++] = *g;
+        }
+    }
+}
+
+void service_groups_gather(struct overview *o)
+{
+    struct omap groups = {0};
+    for (size_t i = 0; i < o->machines_count; i++) {
+        const struct machine_row *m = &o->machines[i];
+        const char *rest =
+            m->services[0] != '\0' ? m->services : SERVICE_ROW_OTHERS;
+        for (struct bytes text; service_report_next(&rest, &text);) {
+            add_row(&o->arena, &groups, text, m);
+        }
+    }
+    o->groups = arena_new(&o->arena, groups.count + 1, sizeof *o->groups);
+    for (enum rank rank = RANK_FAILURE; rank <= RANK_REST; rank++) {
+        list_groups(o, &groups, rank);
+    }
+}
+
+/* --- describing the failures --- */
+
+size_t service_group_names(const struct overview *o,
+                           const struct service_group *g,
+                           const struct machine_row *except, struct buf *to)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < g->count; i++) {
+        if (g->machines[i] != except && count++ < o->names_max) {
+            buf_printf(to, "%s%s", count > 1 ? ", " : "", g->machines[i]->name);
+        }
+    }
+    if (count > o->names_max) {
+        buf_printf(to, " and %zu more", count - o->names_max);
+    }
+    return count;
+}
+
+static const char *noun_of(const char *kind)
+{
+    static const char *const nouns[][2] = {{"agent", "the agent of "},
+                                           {"leader", "the elected service "},
+                                           {"mount", "the mount at "},
+                                           {"register", "the registration of "},
+                                           {"render", "the rendered file "}};
+    for (size_t i = 0; i < count_of(nouns); i++) {
+        if (strcmp(nouns[i][0], kind) == 0) {
+            return nouns[i][1];
+        }
+    }
+    return "";
+}
+
+/* elected_services.c warns of most failures of elected services. */
+static bool is_known(const struct overview *o, const struct buf *subject)
+{
+    bool is_found = false;
+    for (size_t i = 0; i < o->problems_count; i++) {
+        const struct problem *p = &o->problems[i];
+        is_found |= strcmp(p->code, "elected_service_failed") == 0 &&
+                    bytes_starts_with(bytes_of(p->text), buf_bytes(subject));
+    }
+    return is_found;
+}
+
+void service_groups_diagnose(struct overview *o, enum severity severity,
+                             const struct machine_row *except)
+{
+    size_t added = 0;
+    for (size_t i = 0; i < o->groups_count && added < PROBLEMS_MAX; i++) {
+        const struct service_group *g = &o->groups[i];
+        scoped_buf subject = {0}, names = {0};
+        if (g->row.code == NULL) {
+            continue;
+        }
+        const size_t count = service_group_names(o, g, except, &names);
+        buf_printf(&subject, "%s%s %s", noun_of(g->row.kind), g->row.name,
+                   failure_of(&g->row)->verb);
+        if (count > 0 && !is_known(o, &subject)) {
+            overview_add_problem(
+                o, severity, SERVICE_FAILED_CODE, "%s on %.2000s\non %s, %s",
+                buf_text(&subject), buf_text(&names),
+                count == 1 ? buf_text(&names) : "each of them", g->fix);
+            added++;
+        }
+    }
+}

@@ -1,0 +1,132 @@
+#!/usr/bin/env python3
+"""A member shows all machines' services. These machines have no systemd, so the tests write the reporter's file;
+status_services_test.py runs the reporter itself."""
+
+import contextlib
+import http.client
+import json
+import os
+import re
+import signal
+
+from harness import joined, metrics, rig, tap
+from harness.browser import Browser
+from harness.joined import machines
+from harness.tap import expect, expect_equal, test
+from status_test import PATIENCE, await_status, contains, screen, status
+from ui_link_test import Command
+
+tap.TESTS.clear()  # those of the imported files
+
+WELL = "/cluster,mount,mounted nginx,share,running"
+FAILED = "/cluster,mount,mounted nginx,share,failing,shared_service_failed,nginx-main"
+
+
+def report(machine, text):
+    os.makedirs(machine.root + "/run/keelfs-report", exist_ok=True)
+    machine.write("run/keelfs-report/new", text)
+    os.rename(machine.root + "/run/keelfs-report/new", machine.root + "/run/keelfs-report/services")
+
+
+def stop_reporting(machine):
+    os.unlink(machine.root + "/run/keelfs-report/services")
+
+
+def rows(machine):
+    return [(s["name"], s["state"], " ".join(s["machines"])) for s in status(machine)["all_services"]]
+
+
+def shows(machine, *wanted):
+    tap.wait_until(lambda: set(wanted) <= set(rows(machine)), 60, "the rows %s" % (wanted,), pause=0.3)
+
+
+def members(*others):
+    ms = machines("n1", "n2", "n3", *others)
+    for m in ms:
+        report(m, WELL)
+    for member, token in zip(ms[1:3], ms[0].init()):
+        member.join(ms[0], token)
+    await_status(ms[0], [], n2="up", n3="up")
+    return ms
+
+
+def metric_lines(member, name):
+    return re.findall("^%s.*" % name, metrics.page(member.url, joined.context(member, member)), re.M)
+
+
+def raw_report(member, machine=None):
+    """Returns what the member reports to that machine."""
+    machine = machine or member
+    connection = http.client.HTTPSConnection("127.0.0.1", member.port + 2, context=joined.context(member, machine))
+    with contextlib.closing(connection):
+        connection.request("POST", "/report", "id=%s\0" % machine.id())
+        return connection.getresponse().read().decode()
+
+
+def raft_index(member):
+    return json.loads(member.run("endpoint", "status", "-w", "json"))[0]["Status"]["raftIndex"]
+
+
+@test(limit=180)
+def a_failure_on_another_member_is_a_note(_):
+    n1, n2, n3 = members()
+    expect_equal(rows(n1), [("nginx", "running", "n1 n2 n3"), ("/cluster", "mounted", "n1 n2 n3")])
+    contains(screen(n1, 0, "--everywhere"), "OK: ", "Services:     keelfs-share@nginx: running on n1, n2, n3\n")
+
+    tap.wait_until(lambda: raw_report(n1).count("units=/") == 3, 30, "the lists in the records", pause=0.3)
+    index = raft_index(n1)
+    report(n3, FAILED)
+    text = screen(n1, 0)
+    expect_equal(text.splitlines()[0], "OK here; nginx has failed on n3")
+    contains(text, "keelfs-share@nginx: failing on n3; running on n1, n2\n", "Note:     nginx has failed on n3",
+             "on n3, for the cause: keelfs status", "systemctl restart nginx-main")
+    contains(screen(n1, 1, "--everywhere"), "WARNING: ", "Warning:  nginx has failed on n3")
+    failing = 'keelfs_service_machines{kind="share",name="nginx",state="failing"} 1'
+    tap.wait_until(lambda: failing in metric_lines(n2, "keelfs_service"), 30, "the metric", pause=0.3)
+    expect("service" not in "".join(metric_lines(n2, "keelfs_status_problems")), "the failure counts as a problem")
+    expect_equal(raft_index(n1), index, "the Raft index after a change of state")
+
+    tap.note("only known kinds, states and codes, and plain names, are shown")
+    report(n3, "a,share,failing,x\"y,a b,share,failing,unit_failed,b;reboot -c,share,running $d,share,running "
+               "e,cron,running f,share,fine g\\x2dh,render,failing,unit_failed,g\\x2dh a,share,failing,busy_file,a")
+    found = [s for s in status(n1)["all_services"] if s["machines"] == ["n3"]]
+    expect_equal([(s["name"], s["code"]) for s in found], [("a", "busy_file"), ("a", "other"), ("g\\x2dh", "unit_failed")])
+    contains(found[2]["fix"], "systemctl restart 'g\\x2dh'")
+    escaped = 'keelfs_service_machines{kind="render",name="g\\\\x2dh",state="failing"} 1'
+    tap.wait_until(lambda: escaped in metric_lines(n2, "keelfs_service"), 30, "the escaped name", pause=0.3)
+    expect_equal(len(metric_lines(n2, 'keelfs_service_machines{kind="share",name="a"')), 1, "the samples of one series")
+
+    tap.note("a member that reports nothing, or is down, keeps its list of services")
+    report(n3, FAILED + " redis,leader,standby site,agent,running")
+    stop_reporting(n2)
+    shows(n1, ("nginx", "unreported", "n2"))
+    tap.wait_until(lambda: "redis" in raw_report(n1), 30, "the list in n3's record", pause=0.3)
+    n3.stop(signal.SIGKILL)
+    shows(n1, ("nginx", "running", "n1"), ("nginx", "unreported", "n2 n3"), ("redis", "unreported", "n3"))
+    await_status(n1, ["member_down"])
+    contains(n1.run("machine", "remove", "n3", PATIENCE),
+             "  keelfs enable election redis\n  keelfs share nginx\n  keelfs agent add site ")
+
+
+@test(limit=240, soak="each browser test takes seconds of CPU")
+def the_web_page_shows_a_failed_service(base):
+    n1, n2, n3 = members()
+    report(n1, WELL + " redis,leader,leading")
+    report(n3, FAILED + " redis,leader,standby")
+    stop_reporting(n2)
+    with contextlib.closing(Browser(base)) as b, contextlib.closing(Command(environment=n1.environment)) as ui:
+        b.open(ui.link)
+        b.sees("nginx has failed on n3", limit=30)
+        b.size(1280, 900)
+        b.click("Members")
+        b.sees("systemctl restart nginx-main", "not reported", limit=30)
+        first = b.js("return [...document.querySelector('[aria-label=Services] tbody tr').cells].map(c => c.textContent)")
+        expect_equal(first[:4], ["nginx", "share", "failing", "n3"])
+        if "SCREENSHOT" in os.environ:
+            b.shot(os.environ["SCREENSHOT"] + "-Services.png")
+        report(n3, WELL)
+        tap.wait_until(lambda: not b.js("return document.getElementById('banner').innerText"), 30, "no banner", pause=0.3)
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, lambda options: rig.NoNode())
