@@ -59,6 +59,17 @@ def make_tree(path, files):
             f.write(chance.randbytes(chance.randint(100, 2000)).hex().encode())
 
 
+def make_nginx(path: str, scratch: str) -> None:
+    """Creates an nginx.conf with 200 includes. nginx writes to `scratch`."""
+    os.makedirs(path + "/conf.d")
+    for number in range(200):
+        with open("%s/conf.d/%d.conf" % (path, number), "w") as f:
+            f.write("upstream app%d { server unix:%s/app; }\n" % (number, scratch))
+    paths = "".join("%s_temp_path %s; " % (name, scratch) for name in ("client_body", "proxy", "fastcgi", "uwsgi", "scgi"))
+    with open(path + "/nginx.conf", "w") as f:
+        f.write("pid %s/pid; error_log stderr; events {} http { access_log off; %s include conf.d/*.conf; }\n" % (scratch, paths))
+
+
 def cpu_of(pids):
     """Seconds of user and system time of processes."""
     total = 0
