@@ -90,7 +90,6 @@ static enum status add_history(struct hashing *h, struct merge *m,
     while (st == ST_OK && !m->history.at_end &&
            bytes_equal(m->history_key, key)) {
         struct version v;
-        int64_t revision;
         st = version_of_row(m->history.tree, &m->history.row, &v, h->reterr);
         if (st == ST_OK) {
             st = add_version(h, key, &v);
@@ -99,7 +98,7 @@ static enum status add_history(struct hashing *h, struct merge *m,
             st = tree_cursor_next(&m->history, h->reterr);
         }
         if (st == ST_OK) {
-            st = merge_history_arrived(m, &revision, h->reterr);
+            st = merge_history_arrived(m, h->reterr);
         }
     }
     return st;
