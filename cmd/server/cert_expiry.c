@@ -12,10 +12,6 @@
 #include "lib/base/time_units.h"
 #include "lib/net/tls/tls_expiry.h"
 
-/* The time between checks of the certificates. It is short, because a
- * certificate that lasts a minute is in its warning period for only 12
- * seconds. */
-#define CHECK_NS  (5 * SECOND_NS)
 #define REPEAT_NS (SECOND_NS * 24 * 3600)
 #define PREFIX    "warning: "
 /* Warnings about CAs are limited, because a public bundle may hold many old
@@ -150,7 +146,7 @@ struct expiry_log {
     struct expiry_set set;
     struct loop_timer *timer;
     struct buf logged; /* the warnings at the last check */
-    int64_t repeat_ns;
+    int64_t check_ns, repeat_ns;
 };
 
 static void check(void *arg)
@@ -163,7 +159,7 @@ static void check(void *arg)
         log->repeat_ns = now_ns + REPEAT_NS;
     }
     if (visit_all(&log->set, &lines, add_warning)) {
-        loop_timer_at(log->timer, now_ns + CHECK_NS);
+        loop_timer_at(log->timer, now_ns + log->check_ns);
     }
     for (size_t start = 0, at = 0; at < lines.size; at++) {
         if (lines.data[at] != '\n') {
@@ -182,10 +178,12 @@ static void check(void *arg)
     log->logged = lines;
 }
 
-struct expiry_log *expiry_log_new(struct loop *l, struct expiry_set set)
+struct expiry_log *expiry_log_new(struct loop *l, struct expiry_set set,
+                                  int64_t check_ns)
 {
     struct expiry_log *log = xcalloc(1, sizeof *log);
     log->set = set;
+    log->check_ns = check_ns;
     log->timer = loop_timer_new(l, check, log);
     check(log);
     return log;
