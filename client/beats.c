@@ -20,10 +20,15 @@ static int64_t late_ns(const struct client *c)
            (c->beats.seconds * 1000 + SILENCE_PROBE_MS) * NS_PER_MS;
 }
 
+bool beats_are_on_time(const struct client *c)
+{
+    return is_open(c) && loop_now_ns() < late_ns(c);
+}
+
 void beats_check(void *client)
 {
     struct client *c = client;
-    if (is_open(c) && loop_now_ns() < late_ns(c)) {
+    if (beats_are_on_time(c)) {
         loop_timer_at(c->beats.timer, late_ns(c));
     } else {
         silence_note_late_beat(c);

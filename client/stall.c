@@ -4,10 +4,11 @@
  * large, and a new connection makes a mirror verify its copy. So when a request
  * has waited for a fifth of the timeout, the client requests the member's
  * status. It switches if no status arrives within another fifth, or if two in a
- * row report no leader.
+ * row report no leader. It stays while beats are on time (beats.c), because the
+ * status then only waits behind other data.
  *
  * A member whose disk has stalled still responds, and a client that only
- * watches has no request that could be slow.  So the status is also polled
+ * watches has no request that could be slow.  So the status also arrives
  * every fifth of the timeout.  If the member has committed entries and applies
  * none of them in that time, scouts (scout.c) look for a member that has
  * applied more. If it has no leader, they look for a member that has one, and
@@ -94,7 +95,9 @@ void stall_check(void *client)
         check_after(c, since_ns);
     } else if (c->stall_probe.call.client != NULL) {
         check_after(c, now_ns);
-        member_suspect(c);
+        if (!beats_are_on_time(c)) {
+            member_suspect(c);
+        }
     } else {
         check_after(c, now_ns);
         c->stall_probe.done = probe_ended;

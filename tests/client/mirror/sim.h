@@ -115,6 +115,7 @@ struct sim {
 
     size_t beats_count; /* this many native endpoints also send beats */
     enum { SIM_BEATS_SENT, SIM_BEATS_HELD, SIM_BEATS_REFUSED } beats_fault;
+    bool holds_responses; /* all but those of watches */
     unsigned member_changes;
     unsigned calls[SIM_METHODS]; /* the requests that were served */
 

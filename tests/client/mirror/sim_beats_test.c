@@ -117,6 +117,30 @@ TEST(beats, a_beat_that_waits_behind_other_data_is_not_late)
     end();
 }
 
+static void ignore_result(struct kv_call *call)
+{
+    (void)call;
+}
+
+TEST(beats, a_read_that_waits_behind_other_data_stays_with_its_member)
+{
+    begin(3);
+    const struct grpc_conn *newest = sim.newest;
+    struct kv_range range = {.call = {.done = ignore_result, .status = ST_IO},
+                             .spec.keys.key = sim_key(0)};
+    sim.holds_responses = true;
+    kv_range(client_kv(client), &range);
+    for (int i = 0; i < 20; i++) {
+        sim_store_change();
+        sim_run_for(200 * MS);
+    }
+    sim.holds_responses = false;
+    sim_run_for(1000 * MS);
+    EXPECT_INT(range.call.status, ST_OK);
+    EXPECT(sim.newest == newest);
+    end();
+}
+
 TEST(beats, a_changed_member_list_is_fetched)
 {
     begin(3);

@@ -425,7 +425,8 @@ static void step(void *arg)
     if (s->conn->is_dead || (s->conn->is_down && s->method != SIM_TXN)) {
         return;
     }
-    if (e->stalls_ns > sim.now_ns || e->hangs_ns > sim.now_ns) {
+    const bool is_held = sim.holds_responses && s->method != SIM_WATCH;
+    if (is_held || e->stalls_ns > sim.now_ns || e->hangs_ns > sim.now_ns) {
         sim_wake(s->timer, 200 * MS);
         return;
     }
