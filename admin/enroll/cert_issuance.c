@@ -9,13 +9,11 @@
 
 /* --- issuing certificates --- */
 
-static void add_ca(const struct agent *a, const char *name,
-                   void (*write)(const struct pki_ca *, struct buf *),
-                   struct operation *op)
+static void add_ca(const struct agent *a, struct operation *op)
 {
     scoped_buf pem = {0};
-    write(a->ca, &pem);
-    fields_set(&op->response, name, buf_text(&pem));
+    pki_ca_write(a->ca, &pem);
+    fields_set(&op->response, PKI_CA, buf_text(&pem));
 }
 
 static enum status add_cert(const struct agent *a, const struct pki_subject *s,
@@ -57,6 +55,14 @@ void issuance_describe(struct operation *op)
                       fields_number(&op->machine, "access"));
 }
 
+enum status issuance_common_files(struct agent *a, struct buf *to)
+{
+    scoped_buf pem = {0};
+    pki_ca_write_trusted(a->ca, &pem);
+    fields_set(to, PKI_TRUSTED, buf_text(&pem));
+    return machine_addresses(a, to);
+}
+
 /* The certificate's contents come from the machine's record, never from the
  * request. */
 enum status issuance_equip(struct agent *a, struct operation *op,
@@ -67,23 +73,36 @@ enum status issuance_equip(struct agent *a, struct operation *op,
     struct pki_subject subject = {.name = record_name(RECORD_MACHINE, id, name),
                                   .key = fields_get(&op->machine, "key"),
                                   .lifetime_s = a->options->cert_lifetime_s};
-    enum status st = machine_addresses(a, &op->response);
+    enum status st = issuance_common_files(a, &op->response);
     if (st == ST_OK && fields_has(&op->machine, "kind", "member")) {
         st =
             peer_address_parse(fields_get(&op->machine, "url"), &url, &op->why);
         subject.hosts = url.host;
-        add_ca(a, PKI_CA, pki_ca_write, op);
+        add_ca(a, op);
     }
-    add_ca(a, PKI_TRUSTED, pki_ca_write_trusted, op);
     fields_set_number(&op->response, "lifetime", subject.lifetime_s);
     issuance_describe(op);
     return st == ST_OK ? add_cert_if_due(a, &subject, op) : st;
 }
 
+/* Records that the machine has a certificate from the current CA. */
+static enum status store_generation(struct agent *a, const char *id,
+                                    struct buf *record)
+{
+    /* This member may lag, and must not undo a `keelfs machine set`. */
+    enum status st = registry_barrier(a->registry);
+    if (st == ST_OK) {
+        st = registry_get(a->registry, RECORD_MACHINE, id, record, NULL);
+    }
+    fields_set_number(record, "generation", pki_ca_generation(a->ca));
+    return st == ST_OK
+               ? registry_update(a->registry, RECORD_MACHINE, id, record)
+               : st;
+}
+
 enum status operation_renew(struct agent *a, struct operation *op)
 {
     const char *id = fields_get(&op->request, "id");
-    const int64_t generation = pki_ca_generation(a->ca);
     if (fields_has(&op->machine, "kind", "member")) {
         return fault_set(
             &op->why, ST_INVALID,
@@ -94,22 +113,22 @@ enum status operation_renew(struct agent *a, struct operation *op)
     if (st == ST_OK) {
         st = issuance_equip(a, op, id);
     }
-    if (st != ST_OK || !fields_has(&op->response, PKI_CERT, "") ||
-        fields_number(&op->machine, "generation") >= generation) {
+    if (st != ST_OK || !fields_has(&op->response, PKI_CERT, "")) {
         return st;
     }
-    /* No certificate was issued, so the machine already has one from the
-     * current CA. Store that CA's generation (sequence number) in the machine's
-     * record. */
-    /* This member may lag, and must not undo a `keelfs machine set`. */
-    st = registry_barrier(a->registry);
-    if (st == ST_OK) {
-        st = registry_get(a->registry, RECORD_MACHINE, id, &op->machine, NULL);
+    /* No certificate was issued, so the machine has one from the current CA.
+     * The offer comes first, because it is for the record that the response
+     * describes, and store_generation() may find a newer one. */
+    const int64_t generation = pki_ca_generation(a->ca);
+    const bool is_stored =
+        fields_number(&op->machine, "generation") >= generation;
+    if (!is_stored) {
+        fields_set_number(&op->machine, "generation", generation);
     }
-    fields_set_number(&op->machine, "generation", generation);
-    return st == ST_OK
-               ? registry_update(a->registry, RECORD_MACHINE, id, &op->machine)
-               : st;
+    if (op->rival == RIVAL_NONE && fields_has(&op->response, "undecided", "")) {
+        pulses_offer(a->pulses, &op->machine, &op->response);
+    }
+    return is_stored ? ST_OK : store_generation(a, id, &op->machine);
 }
 
 enum status operation_issue(struct agent *a, struct operation *op)
@@ -136,9 +155,8 @@ enum status operation_issue(struct agent *a, struct operation *op)
         st = add_cert(a, &subject, op);
     }
     if (st == ST_OK) {
-        st = machine_addresses(a, &op->response);
+        st = issuance_common_files(a, &op->response);
     }
-    add_ca(a, PKI_TRUSTED, pki_ca_write_trusted, op);
     if (st == ST_OK) {
         st = registry_get(a->registry, RECORD_CLIENT, subject.name, &record,
                           NULL);
@@ -178,7 +196,7 @@ enum status operation_ca_key(struct agent *a, struct operation *op)
     }
     if (st == ST_OK &&
         fields_number(&op->request, "generation") < pki_ca_generation(a->ca)) {
-        add_ca(a, PKI_CA, pki_ca_write, op);
+        add_ca(a, op);
     }
     return st;
 }

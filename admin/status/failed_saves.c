@@ -14,12 +14,17 @@ void failed_saves_record(void)
     last_ns = loop_now_ns();
 }
 
-void failed_saves_describe(struct buf *to)
+int64_t failed_saves_age_s(void)
 {
     const int64_t at_ns = last_ns;
-    if (at_ns != 0) {
-        fields_set_number(to, FAILED_SAVE_FIELD,
-                          (loop_now_ns() - at_ns) / 1000000000);
+    return at_ns != 0 ? (loop_now_ns() - at_ns) / 1000000000 : -1;
+}
+
+void failed_saves_describe(struct buf *to)
+{
+    const int64_t age_s = failed_saves_age_s();
+    if (age_s >= 0) {
+        fields_set_number(to, FAILED_SAVE_FIELD, age_s);
     }
 }
 

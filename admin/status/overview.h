@@ -35,6 +35,7 @@ const char *machine_state_text(enum machine_state state);
 struct machine_row {
     const char *id, *name, *role, *version, *address; /* "" if unknown */
     bool is_member, is_voter, is_self, is_ephemeral;
+    bool is_blocked; /* a mount-only machine can reach no enrollment port */
     enum machine_state state;
     int64_t contact_s, used_bytes, backup_age_s, expires_s;
     int64_t heartbeat_s; /* the age of a mount-only machine's last heartbeat */

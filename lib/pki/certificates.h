@@ -84,6 +84,8 @@ enum status pki_issue(const struct pki_ca *ca, const struct pki_subject *s,
  * remaining validity is between half and all of s->lifetime_s. */
 bool pki_is_current(const struct pki_ca *ca, const struct pki_subject *s,
                     struct bytes cert);
+/* Whether a certificate that expires in `left_s` needs no renewal yet. */
+bool pki_is_fresh(int64_t left_s, int64_t lifetime_s);
 /* Returns pki_cert_expiry() if pki_is_current(), and otherwise 0. */
 int64_t pki_current_expiry(const struct pki_ca *ca, const struct pki_subject *s,
                            struct bytes cert);

@@ -60,6 +60,7 @@ def rows() -> dict[str, tuple[str, Any]]:
         "keelfspb.Mount/Range": ("r", pb.RangeRequest(key=KEY).SerializeToString()),
         "keelfspb.Mount/Txn": ("r", pb.TxnRequest(compare=[pb.Compare(key=KEY)]).SerializeToString()),
         "keelfspb.Mount/Beats": ("user", b""),
+        "keelfspb.Mount/Pulse": ("user", b""),
         kv + "Compact": ("root", pb.CompactionRequest(revision=1 << 60)),
         "etcdserverpb.Watch/Watch": ("r", pb.WatchRequest(create_request=pb.WatchCreateRequest(key=KEY))),
         lease + "LeaseGrant": ("user", pb.LeaseGrantRequest(TTL=60)),
