@@ -20,6 +20,8 @@ CTL_FLAGS(recover);
 CTL_COMMAND(leave);
 CTL_FLAGS(leave);
 CTL_COMMAND(install);
+CTL_COMMAND(uninstall);
+CTL_FLAGS(uninstall);
 CTL_COMMAND(guard);
 CTL_COMMAND(token_create);
 CTL_FLAGS(token_create);

@@ -9,7 +9,6 @@
 #include "cmd/dispatch/table.h"
 #include "cmd/flags/nearest.h"
 #include "cmd/local/local_machine.h"
-#include "cmd/local/manual.h"
 #include "lib/base/comma_list.h"
 
 #define WORD_SIZE 64
@@ -40,6 +39,8 @@ static const struct {
     {"setup,create,new,bootstrap,initialize,cluster init",
      "did you mean 'init'?"},
     {"connect,cluster join,member join,machine join", "did you mean 'join'?"},
+    {"purge,destroy,cluster delete,cluster destroy",
+     "to remove keelfs, run 'keelfs leave', and then 'keelfs uninstall'"},
     {"unjoin,disconnect,cluster leave", "did you mean 'leave'?"},
     {"add,invite,machine add,node add,cluster add",
      "run 'keelfs token create' on a member, and 'keelfs join' on the new "
@@ -92,17 +93,6 @@ static bool lists(const char *list, const char *word)
 
 static const char *advice_for(const char *typed)
 {
-    static char removal[PATH_MAX + 80];
-    if (lists("uninstall,purge,destroy,cluster delete,cluster destroy",
-              typed)) {
-        char page[PATH_MAX];
-        (void)manual_find("getting-started/INSTALL.md", page);
-        (void)snprintf(
-            removal, sizeof removal,
-            "to remove keelfs, run 'keelfs leave', and see \"Uninstall\" in %s",
-            page);
-        return removal;
-    }
     for (size_t i = 0; i < count_of(service_attempts); i++) {
         if (lists(service_attempts[i].typed, typed)) {
             struct machine m;

@@ -208,6 +208,13 @@ static const struct ctl_command setup[] = {
      .connection = CTL_MACHINE,
      .run = ctl_install,
      .is_exact = true},
+    {.name = "uninstall",
+     .help = "Remove what 'keelfs install' has installed, and list the data "
+             "that remains",
+     .connection = CTL_MACHINE,
+     .run = ctl_uninstall,
+     .flags = ctl_uninstall_flags,
+     .is_exact = true},
     {.name = "token create",
      .help = "Create a token that lets machines join the cluster",
      .example = "--mount-only --prefix /app/ --ttl 7d",

@@ -16,4 +16,12 @@ extern const struct packaged_file packaged_files[];
  * this unit nor a package of keelfs. */
 void install_if_missing(const struct machine *m, const char *unit);
 
+/* Appends a pattern for the instances of each unit, followed by a NUL. */
+void install_list_units(struct buf *ret);
+/* Returns whether `keelfs install` has run. Ends the process if a package has
+ * installed keelfs, or if this user may not remove it. */
+bool install_check_removal(const struct machine *m);
+/* Deletes the files that `keelfs install` writes, and the program last. */
+void install_remove(const struct machine *m);
+
 #endif

@@ -16,6 +16,11 @@
 #define FILE_SIZE_MAX        ((size_t)16 << 20)
 #define OPEN_DIRECTORIES_MAX 8
 
+static const char *const man_pages[] = {"man1/keelfs.1", "man8/keelfs-server.8",
+                                        NULL};
+static const char *const others[] = {"docs", "examples", "README.md",
+                                     "CHANGELOG.md", NULL};
+
 /* The state of a walk, because nftw() passes no argument. */
 static struct {
     uid_t owner;    /* of the program */
@@ -157,10 +162,6 @@ static int prune_entry(const char *path, const struct stat *file, int type,
 
 bool manual_install(const char *documents, const char *man)
 {
-    static const char *const man_pages[] = {"man1/keelfs.1",
-                                            "man8/keelfs-server.8", NULL};
-    static const char *const others[] = {"docs", "examples", "README.md",
-                                         "CHANGELOG.md", NULL};
     char archive[PATH_MAX], path[PATH_MAX];
     if (!find_archive(archive)) {
         return false;
@@ -178,4 +179,32 @@ bool manual_install(const char *documents, const char *man)
     (void)umask(mask);
     memset(&walk, 0, sizeof walk);
     return true;
+}
+
+static int remove_entry(const char *path, const struct stat *file, int type,
+                        struct FTW *place)
+{
+    (void)file;
+    (void)type;
+    (void)place;
+    if (remove(path) != 0) {
+        ctl_warn("cannot remove '%s': %s", path, strerror(errno));
+    }
+    return 0;
+}
+
+static void remove_all(const char *dir, const char *const *names)
+{
+    char path[PATH_MAX];
+    for (; *names != NULL; names++) {
+        (void)nftw(path_join(dir, *names, path), remove_entry,
+                   OPEN_DIRECTORIES_MAX, FTW_PHYS | FTW_DEPTH | FTW_MOUNT);
+    }
+}
+
+void manual_remove(const char *documents, const char *man)
+{
+    remove_all(man, man_pages);
+    remove_all(documents, others);
+    (void)rmdir(documents); /* fails if it has the administrator's files */
 }

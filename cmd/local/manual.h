@@ -17,5 +17,7 @@ bool manual_find(const char *page, char ret[PATH_MAX]);
  * `man`. Returns false if this program is not in an unpacked archive. A failure
  * to copy causes only a warning, because the program works without them. */
 bool manual_install(const char *documents, const char *man);
+/* Deletes what manual_install() copies. */
+void manual_remove(const char *documents, const char *man);
 
 #endif

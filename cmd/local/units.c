@@ -64,7 +64,7 @@ bool units_read(struct arena *arena, const struct buf *names, struct units *ret)
         "LoadState,NRestarts,Type,RemainAfterExit,TriggeredBy,Environment,"
         "EnvironmentFiles,ExecStart,ExecMainStatus,ConsistsOf,Job,"
         "CanReload,Restart,DefaultDependencies,ControlGroup,FragmentPath,"
-        "SourcePath,MainPID,RequiredBy,BoundBy,"
+        "SourcePath,MainPID,RequiredBy,BoundBy,Names,"
         "ExecMainExitTimestampMonotonic,"
         "InactiveExitTimestampMonotonic,ActiveEnterTimestampMonotonic,"
         "ActiveExitTimestampMonotonic,StateChangeTimestampMonotonic";

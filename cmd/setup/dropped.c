@@ -15,11 +15,6 @@
 #include "lib/net/peer/peer_address.h"
 #include "lib/pki/records.h"
 
-/* A choice is a flag, "--FLAG=VALUE", or a line of the settings file,
- * "NAME=VALUE", that differs from the default. This file of the record has them
- * as fields. */
-#define CHOICES "choices"
-
 /* The lines that a setup writes by itself, or for one of the flags below. */
 static const char generated[] =
     "@(ETCD_@(NAME|DATA_DIR|INITIAL_CLUSTER*|*_@(CLIENT|PEER)_URLS)=*|"
@@ -208,7 +203,7 @@ void dropped_record(void)
     }
     find_choices(&m, &choices);
     if (choices.size > 0) {
-        save(dir, CHOICES, buf_bytes(&choices));
+        save(dir, DROPPED_CHOICES, buf_bytes(&choices));
     }
     print_choices(&m, &choices);
     if (m.has_systemd) {
@@ -271,7 +266,8 @@ void dropped_recall(void)
     scoped_buf former = {0}, current = {0}, shares = {0};
     struct machine m;
     machine_open(&m);
-    if (file_read(departure_dir(&m, dir), CHOICES, &former, NULL) != ST_OK) {
+    if (file_read(departure_dir(&m, dir), DROPPED_CHOICES, &former, NULL) !=
+        ST_OK) {
         buf_clear(&former);
     }
     find_choices(&m, &current);
@@ -289,6 +285,6 @@ void dropped_recall(void)
     registry_each (share, &shares) {
         print_enabling(share, "again");
     }
-    (void)unlink(path_join(dir, CHOICES, file));
+    (void)unlink(path_join(dir, DROPPED_CHOICES, file));
     (void)rmdir(dir); /* fails while a share is off */
 }

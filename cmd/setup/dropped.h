@@ -4,6 +4,11 @@
 #ifndef CMD_SETUP_DROPPED_H
 #define CMD_SETUP_DROPPED_H
 
+/* A choice is a flag, "--FLAG=VALUE", or a line of the settings file,
+ * "NAME=VALUE", that differs from the default. This file of the record has them
+ * as fields. */
+#define DROPPED_CHOICES "choices"
+
 /* Call this before the shares are disabled and the settings are deleted. A
  * record that cannot be written, as on a full disk, is only a warning. */
 void dropped_record(void);

@@ -42,7 +42,7 @@ STANDALONE = {"server", "snapshot status", "snapshot restore", "version", "compl
 INTERNAL = {"start", "agent run", "guard", "leader", "csi", "keep", "cluster create", "cluster restore", "machine replace",
             "sharing"}
 # These act on the host's own systemd, so share_trial_test.py and enable_test.py make their mistakes on a machine that boots.
-ON_THE_HOST = {"share", "enable", "disable"}
+ON_THE_HOST = {"share", "enable", "disable", "uninstall"}
 # These need root, but no running cluster.
 SETUP = {"init", "join", "restore", "recover", "install", "move", "agent remove"}
 
@@ -223,7 +223,7 @@ def cells_of(m, table):
 
 
 GUESSES = {
-    "uninstall": "run 'keelfs leave'.*INSTALL.md", "upgrade": "'install'", "restart": "systemctl restart",
+    "purge": "run 'keelfs leave'.*'keelfs uninstall'", "upgrade": "'install'", "restart": "systemctl restart",
     "members": "'member list'", "tokens": "'token list'", "list members": "'member list'",
     "member ls": "^keelfs: unknown command 'member ls': did you mean 'member list'",
     "token --password secret xyz": "^keelfs: unknown command 'token xyz'\n",

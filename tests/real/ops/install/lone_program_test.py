@@ -83,6 +83,50 @@ def an_upgrade_replaces_only_what_keelfs_wrote(_):
     expect(masked.is_symlink(), "a masked unit is unmasked")
 
 
+@test()
+def uninstalling_removes_only_what_keelfs_installed_and_lists_the_data(_):
+    m, root = machine_with_systemd()
+    units = root / "etc/systemd/system"
+
+    def create(*names):
+        for name in names:
+            (root / name).parent.mkdir(parents=True, exist_ok=True)
+            (root / name).write_text("# mine\n")
+        return {root / name for name in names}
+    create("opt/bin/keelfs")
+    expect("installed nothing" in m.run("uninstall") and (root / "opt/bin/keelfs").exists(), "a mere copy is removed")
+    own = create("etc/systemd/system/keelfs-mount.service", "etc/systemd/system/keelfs.service.d/override.conf",
+                 "sbin/mount.keelfs", "opt/share/keelfs/notes", "etc/default/keelfs", "etc/keelfs/left/choices",
+                 "srv/data.left-5/store", "srv/backups/1", "var/lib/keelfs-agent/app/a")
+    m.write("etc/keelfs/left/choices", "--backup-dir=/srv/backups\0ETCD_DATA_DIR=/srv/data\0")
+    m.run("install")
+    before = files_below(root)
+    for name, remedy in (("system/multi-user.target.wants/keelfs.service", "systemctl disable --now keelfs\n"),
+                         ("system/app.service.wants/keelfs-share@app.service", "keelfs share --stop app\n"),
+                         ("system/multi-user.target.wants/keelfs-leader@a.b.service", "keelfs disable election a.b\n"),
+                         ("../../usr/lib/systemd/system/keelfs-mount.service", "apt purge")):
+        obstacle, = create("etc/systemd/" + name)
+        expect(remedy in m.run("uninstall", status=1), "the refusal of " + name)
+        obstacle.unlink()
+        expect_equal(files_below(root), before, "the files after a refusal")
+
+    create("etc/systemd/system/app.service.wants/keelfs-register@app.service",
+           "etc/systemd/system.attached/app.service.d/keelfs-leader.conf")
+    listed = re.findall(r"^  %s(/.*)" % re.escape(m.root), m.run("uninstall"), re.M)
+    expect_equal(sorted(listed), ["/etc/default/keelfs", "/etc/keelfs", "/srv/backups", "/srv/data.left-5",
+                                  "/var/lib/keelfs-agent"])
+    left = {path for top in (units.parent, *map(root.joinpath, ("etc/sysusers.d", "opt", "sbin")))
+            for path in top.rglob("*") if path.is_symlink() or not path.is_dir()}
+    expect_equal((left - own, {path for path in own if not path.exists()}), (set(), set()), "left, and lost")
+
+    create("opt/bin/keelfs")
+    m.run("install")
+    kept = create("etc/systemd/system/multi-user.target.wants/keelfs-leader@app.service",
+                  "etc/systemd/system.attached/app.service.d/keelfs-leader.conf")
+    m.run("uninstall", "--for-packages")
+    expect(all(path.exists() for path in kept) and not (root / "opt/bin/keelfs").exists(), "the change to the packages")
+
+
 def unpack_archive(m):
     """Makes the machine run the program from a tree like the release archive's."""
     sys.path.insert(0, str(SOURCE / "packaging"))
@@ -117,9 +161,7 @@ def init_installs_the_manual_of_the_archive_and_uninstalling_removes_it(_):
         expect(list(share.rglob(name.decode())), "a message names %s, which is missing" % name)
     expect(str(share / "doc/keelfs/docs/getting-started/TUTORIAL.md") in m.run(status=2), "the help lacks the tutorial")
 
-    steps = (SOURCE / "docs/getting-started/INSTALL.md").read_text().split("# Remove the static program")[1]
-    for step in re.findall(r"^    (rm .*)", steps, re.M):
-        subprocess.run(["bash", "-c", step.replace(" /", " ./")], cwd=root, check=True)
+    m.run("uninstall")
     expect_equal([path for path in (root / "usr").rglob("*") if not path.is_dir()], [], "what remains")
 
 

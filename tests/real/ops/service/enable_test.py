@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
-"""`keelfs enable` and `keelfs disable` under a real systemd, with the stand-in service of share_site.py. The machines
-need what tests/catalogue/README.md says."""
+"""`keelfs enable`, `disable` and `uninstall` under a real systemd, with the stand-in service of share_site.py. The
+machines need what tests/catalogue/README.md says."""
 
+import re
 import shlex
 
 from harness import rig, tap
@@ -120,6 +121,26 @@ def settings_change_one_at_a_time_and_a_failure_restores_them(_):
                                ("registration cron", "usage"), ("rendering x /x/ --to /x", "usage")):
             fails_without_a_trace(m, "keelfs enable " + words, pattern)
         fails_without_a_trace(m, "runuser -u nobody -- /usr/local/bin/keelfs disable rendering pool", "use sudo")
+
+
+@in_the_soak
+def install_names_the_outdated_units_and_uninstall_waits_for_their_end(_):
+    with cluster(1) as (m,):
+        m.say("keelfs enable election app && %s && %s --each {name}" % (REGISTER, RENDER))
+        expect("restart" not in m.say("/keelfs install"), "units are named although nothing has changed")
+        output = m.say("cp /keelfs /root/new && echo >>/root/new && /root/new install")
+        for unit in "keelfs", "keelfs-share@app", "keelfs-leader@app", "keelfs-register@app", "keelfs-render@pool":
+            expect("systemctl restart %s.service" % unit in output, output)
+        m.say("set -e\n" + "\n".join(re.findall(r"(?m)^  (systemctl .*)", output)))
+        expect("restart" not in m.say("keelfs install"), "units are named after their restart")
+
+        remedies = re.findall(r"running: (.*)", m.say("! keelfs uninstall 2>&1"))
+        expect_equal(remedies, ["keelfs disable election app", "keelfs share --stop app", "keelfs leave"])
+        output = m.say(" && ".join(remedies) + " --force && keelfs uninstall")
+        expect(re.search(r"remain in:\n  /etc/keelfs\n  /var/lib/keelfs.left-\d+\n", output), output)
+        expect_equal(m.must("find /etc/systemd /etc/default /etc/sysusers.d /usr/local /usr/sbin -name '*keelfs*'; "
+                            "systemctl list-units --no-legend 'keelfs*'").strip(), "", "what remains")
+        m.say("systemctl start app && systemctl is-active app && touch /cluster/writable")
 
 
 if __name__ == "__main__":

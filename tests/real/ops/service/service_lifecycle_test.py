@@ -223,7 +223,8 @@ def the_manual_changes_to_the_packages_and_removes_keelfs(base):
         reboot(n2)
     booted(n2)
     for m, removal in (n1, commands(page, "Remove the static program")), (n2, "apt-get remove -y keelfs-server keelfs"):
-        expect("Warning" not in say(m, commands(page, "Leave the cluster").replace("NAME", "conf")), "a step has warned")
+        leave = commands(page, "Leave the cluster").replace("NAME", "conf").replace("SERVICE", "app")
+        expect("Warning" not in say(m, leave), "a step has warned")
         say(m, removal)
         say(m, "systemctl start app && systemctl is-active app && ! journalctl | grep 'could not be renewed'")
         reboot(m)
