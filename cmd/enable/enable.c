@@ -35,9 +35,10 @@ struct earlier {
 };
 
 /* Shows no error, because these calls may have nothing to do. */
-static bool systemctl_silently(const char *verb, const char *unit)
+static bool run_silently(const char *program, const char *verb,
+                         const char *object)
 {
-    const char *const words[] = {"systemctl", verb, "--", unit, NULL};
+    const char *const words[] = {program, verb, "--", object, NULL};
     return child_run(&(struct child){
                .words = words, .output = CHILD_NULL, .error = CHILD_NULL}) == 0;
 }
@@ -123,6 +124,28 @@ static _Noreturn void refuse_service(struct instance *i)
              names.size > 0 ? "?" : ": see 'systemctl list-unit-files'");
 }
 
+/* Each name of a service has its own lock, and would have its own leader. */
+static void check_aliases(struct instance *i, const struct buf *service)
+{
+    char *rest = arena_text(&i->arena, bytes_of(fields_get(service, "Names")));
+    while (rest != NULL) {
+        const char *name = strsep(&rest, " ");
+        if (strcmp(name, i->service) != 0 &&
+            file_exists("/etc/systemd/system/multi-user.target.wants",
+                        instance_text(i, "keelfs-leader@%s", name))) {
+            ctl_fail(CTL_ERROR,
+                     "this service is already elected as %s: use that name",
+                     name);
+        }
+    }
+    if (!fields_has(service, "Id", i->service)) {
+        ctl_note(
+            "Note: %s is an alias of %s. Elect it as '%s' on every machine, "
+            "because the name selects the lock.",
+            i->service, fields_get(service, "Id"), i->name);
+    }
+}
+
 static void save_service(struct instance *i, struct earlier *e)
 {
     static const char *const relations[] = {"Id", "TriggeredBy", "RequiredBy",
@@ -144,6 +167,7 @@ static void save_service(struct instance *i, struct earlier *e)
         ctl_fail(CTL_ERROR, "cannot ask systemd about %s", i->service);
     }
     if (i->kind == KIND_ELECTION) {
+        check_aliases(i, e->service);
         save_file(&e->output,
                   instance_text(i, LEADERS_GUARD_DIR "/%s.d/" LEADERS_GUARD,
                                 fields_get(e->service, "Id")));
@@ -159,7 +183,7 @@ static bool restore_related(struct instance *i, const struct earlier *e)
         const struct buf *now = unit_read_one(&i->arena, id);
         if (now == NULL ||
             unit_state_of(now) != unit_state_of(&e->related.all[n])) {
-            (void)systemctl_silently("reset-failed", id);
+            (void)run_silently("systemctl", "reset-failed", id);
             is_restored &=
                 machine_systemctl(was_up ? "start" : "stop", NULL, id);
         }
@@ -169,7 +193,6 @@ static bool restore_related(struct instance *i, const struct earlier *e)
 
 static bool restore(struct instance *i, const struct earlier *e)
 {
-    /* An election that is disabled first withdraws its record of a failure. */
     bool is_restored =
         e->was_enabled || machine_systemctl("disable", NULL, i->unit);
     is_restored &= machine_systemctl("stop", NULL, i->unit);
@@ -180,10 +203,17 @@ static bool restore(struct instance *i, const struct earlier *e)
     }
     (void)rmdir(i->dir); /* fails unless it is empty */
     is_restored &= machine_systemctl("daemon-reload", NULL, NULL);
-    (void)systemctl_silently("reset-failed", i->unit);
-    return (is_up(e->unit) ? machine_systemctl("start", NULL, i->unit)
-                           : restore_related(i, e)) &&
-           is_restored;
+    (void)run_silently("systemctl", "reset-failed", i->unit);
+    is_restored &= is_up(e->unit) ? machine_systemctl("start", NULL, i->unit)
+                                  : restore_related(i, e);
+    if (i->kind == KIND_ELECTION) {
+        /* Otherwise `keelfs status` warns everywhere until the key expires. */
+        (void)run_silently(child_self(), "del",
+                           instance_text(i,
+                                         LEADERS_ROOT "%s" LEADERS_FAILURE "%s",
+                                         i->name, machine_own_name(&i->arena)));
+    }
+    return is_restored;
 }
 
 /* --- enable --- */
@@ -246,7 +276,8 @@ static void write_settings(const struct instance *i, const struct args *a,
 static bool start(const struct instance *i, int64_t timeout_ms,
                   struct fault *ret)
 {
-    (void)systemctl_silently("reset-failed", i->unit); /* resets NRestarts */
+    (void)run_silently("systemctl", "reset-failed",
+                       i->unit); /* resets NRestarts */
     return machine_systemctl("restart", "--no-block", i->unit) &&
            readiness_await(i, READINESS_STARTED, timeout_ms, ret);
 }
@@ -274,7 +305,7 @@ int ctl_enable(const struct args *a)
     }
     install_if_missing(&i.machine, i.unit);
     e.unit = must_read(&i, i.unit);
-    e.was_enabled = systemctl_silently("is-enabled", i.unit);
+    e.was_enabled = run_silently("systemctl", "is-enabled", i.unit);
 
     const bool starts = differs || !is_up(e.unit);
     const int64_t timeout_ms = args_ms(a, "timeout");
@@ -318,7 +349,7 @@ int ctl_disable(const struct args *a)
     instance_open(&i, a);
     ctl_expect_arguments(a, 2, "usage: keelfs disable KIND NAME");
     check_machine(&i);
-    const bool is_enabled = systemctl_silently("is-enabled", i.unit);
+    const bool is_enabled = run_silently("systemctl", "is-enabled", i.unit);
     const struct buf *unit = must_read(&i, i.unit);
     if (!is_enabled && fields_has(unit, "ActiveState", "inactive") &&
         !file_exists(i.dir, i.file)) {
@@ -330,7 +361,7 @@ int ctl_disable(const struct args *a)
         ctl_fail(CTL_ERROR, "cannot stop %s: see 'systemctl status %s'", i.unit,
                  i.unit);
     }
-    (void)systemctl_silently("reset-failed", i.unit);
+    (void)run_silently("systemctl", "reset-failed", i.unit);
     machine_delete(i.dir, i.file);
     (void)rmdir(i.dir); /* fails unless it is empty */
     (void)printf("%s is disabled.\n", i.title);

@@ -43,6 +43,7 @@ def each_kind_is_enabled_once_and_disabled_again(_):
         line = """it's "{name}" \\ $x %i # {value}"""
         commands = ("keelfs enable election app --ttl 1m", REGISTER, RENDER + " --each " + shlex.quote(line))
         fails_without_a_trace(m, "keelfs enable election app --ttl 5", "TTL is '5'.*as it was before")
+        expect_equal(m.must("keelfs get --prefix /leaders/").strip(), "", "the records of the failure")
         for command in commands:
             prints(m, command, "is enabled")
         m.say("systemctl is-active app && test ! -L %s && test -e /run/keelfs-leader/app/held" % BOOT_LINK)
@@ -89,6 +90,9 @@ def a_standby_is_stopped_and_registers_when_it_leads(_):
         prints(n2, "keelfs enable registration app", "already enabled")
         n1.say("keelfs disable election app && ! systemctl is-active app")
         n1.eventually("grep -x n2 /cluster/leader")
+
+        n2.say("ln -s app.service /etc/systemd/system/other.service && systemctl daemon-reload")
+        fails_without_a_trace(n2, "keelfs enable election other", "already elected as app.service")
 
         add_unit(n1, "job.service", "[Service]\nExecStart=true\n")
         add_unit(n1, "job.timer", "[Timer]\nOnCalendar=yearly\n")
