@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "admin/status/failed_saves.h"
+#include "admin/status/service_report.h"
 #include "lib/base/hmap.h"
 #include "lib/pki/fields.h"
 #include "lib/proto/wire.h"
@@ -55,7 +56,7 @@ bool pulse_read(struct bytes message, struct pulse *ret)
         is_number(ret->clock_ms) && is_number(ret->uptime_ms) &&
         is_number(ret->time_s) && is_number(ret->expires_s) &&
         is_number(ret->failed_save_s);
-    return is_formed && has_times && ret->services.size <= PULSE_SERVICES_MAX;
+    return is_formed && has_times && ret->services.size <= SERVICE_REPORT_MAX;
 }
 
 struct pulse pulse_of_renewal(const struct buf *request,
@@ -72,7 +73,7 @@ struct pulse pulse_of_renewal(const struct buf *request,
     if (!fields_has(request, FAILED_SAVE_FIELD, "")) {
         p.failed_save_s = fields_number(request, FAILED_SAVE_FIELD) + 1;
     }
-    if (p.services.size > PULSE_SERVICES_MAX) {
+    if (p.services.size > SERVICE_REPORT_MAX) {
         p.services = BYTES_NONE;
     }
     pulse_copy_version(bytes_of(fields_get(request, "version")), p.version);

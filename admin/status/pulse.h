@@ -10,7 +10,6 @@
 
 #define PULSE_PATH         "/keelfspb.Mount/Pulse"
 #define PULSE_VERSION_SIZE 24
-#define PULSE_SERVICES_MAX 1024
 
 struct pulse {
     /* 1: the member's monotonic clock when the pulse was sent, estimated from

@@ -4,10 +4,10 @@
 #include <stdlib.h>
 
 #include "admin/status/failed_saves.h"
+#include "admin/status/service_report.h"
 #include "client/channel.h"
 #include "lib/base/time_units.h"
 #include "lib/pki/certificates.h"
-#include "lib/pki/fields.h"
 
 #define RETRY_NS (2 * SECOND_NS)
 /* The pause after a member has corrected the estimate of its clock. */
@@ -20,7 +20,7 @@ struct pulser {
     void (*renew)(void *arg);
     void *arg;
     struct loop_timer *timer;
-    struct loop_post resume, send;
+    struct loop_post resume;
     struct channel_call call;
     int64_t started_ns;
     int64_t offset_ms;  /* the member's monotonic clock minus this machine's */
@@ -28,7 +28,6 @@ struct pulser {
 
     pthread_mutex_t lock; /* protects the fields below */
     struct pulse pulse;
-    char services[PULSE_SERVICES_MAX + 1];
     int64_t interval_s;
 };
 
@@ -93,12 +92,14 @@ static void send_pulse(void *arg)
         p->overdue_ns = now_ns + interval_s * SECOND_NS;
         p->renew(p->arg);
     }
+    scoped_buf services = {0};
+    service_report_read(&services);
     must(pthread_mutex_lock(&p->lock) == 0);
     p->pulse.clock_ms = now_ns / 1000000 + p->offset_ms;
     p->pulse.uptime_ms = (now_ns - p->started_ns) / 1000000;
     p->pulse.time_s = pki_now_s();
     p->pulse.failed_save_s = failed_saves_age_s() + 1;
-    p->pulse.services = bytes_of(p->services);
+    p->pulse.services = buf_bytes(&services);
     pulse_write(&p->pulse, &message);
     must(pthread_mutex_unlock(&p->lock) == 0);
     if (!client_ask(p->client, &p->call, PULSE_PATH, buf_bytes(&message))) {
@@ -107,29 +108,6 @@ static void send_pulse(void *arg)
     const int64_t retry_ns = now_ns + RETRY_NS;
     loop_timer_at(p->timer,
                   retry_ns < p->overdue_ns ? retry_ns : p->overdue_ns);
-}
-
-static void send_now(struct loop_post *post)
-{
-    send_pulse(container_of(post, struct pulser, send));
-}
-
-void pulser_set_services(struct pulser *p, const char *text)
-{
-    text = strlen(text) < sizeof p->services ? text : "";
-    must(pthread_mutex_lock(&p->lock) == 0);
-    if (strcmp(text, p->services) != 0) {
-        memcpy(p->services, text, strlen(text) + 1);
-        loop_post(p->loop, &p->send);
-    }
-    must(pthread_mutex_unlock(&p->lock) == 0);
-}
-
-void pulser_describe_services(struct pulser *p, struct buf *request)
-{
-    must(pthread_mutex_lock(&p->lock) == 0);
-    fields_set(request, "services", p->services);
-    must(pthread_mutex_unlock(&p->lock) == 0);
 }
 
 void pulser_follow(struct pulser *p, const struct pulse *renewal,
@@ -163,7 +141,6 @@ struct pulser *pulser_new(struct loop *loop, struct client *client,
     p->arg = arg;
     p->timer = loop_timer_new(loop, send_pulse, p);
     p->resume.run = resume;
-    p->send.run = send_now;
     p->call.done = on_response;
     must(pthread_mutex_init(&p->lock, NULL) == 0);
     return p;
@@ -172,7 +149,6 @@ struct pulser *pulser_new(struct loop *loop, struct client *client,
 void pulser_free(struct pulser *p)
 {
     loop_post_cancel(p->loop, &p->resume);
-    loop_post_cancel(p->loop, &p->send);
     loop_timer_free(p->timer);
     grpc_client_cancel(&p->call.call);
     buf_fini(&p->call.reply);

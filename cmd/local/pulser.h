@@ -19,10 +19,6 @@ void pulser_free(struct pulser *p);
 /* Takes the result of a renewal. The pulses pause if its `files` is 0. */
 void pulser_follow(struct pulser *p, const struct pulse *renewal,
                    int64_t interval_s);
-/* Like renewal_set_services(). */
-void pulser_set_services(struct pulser *p, const char *text);
-/* Adds that text to the request of a renewal. */
-void pulser_describe_services(struct pulser *p, struct buf *request);
 /* Returns the time between two pulses, or 0 while they pause. */
 int64_t pulser_interval_s(struct pulser *p);
 /* Sets whether the pulses report that no enrollment port can be reached. They

@@ -51,10 +51,14 @@ static bool hold_back(struct watch *w, struct service_row *rows, size_t count)
     struct buf suspects = {0};
     bool has_held = false;
     for (struct service_row *row = rows; row < rows + count; row++) {
+        const int64_t known_ms = fields_number(&w->suspects, row->unit);
         if (row->code == NULL) {
+            /* An automatic restart does not end a failure until it succeeds. */
+            if (strcmp(row->state, "starting") == 0) {
+                fields_set_number(&suspects, row->unit, known_ms);
+            }
             continue;
         }
-        const int64_t known_ms = fields_number(&w->suspects, row->unit);
         const int64_t since_ms = known_ms != 0 ? known_ms : at_ms;
         fields_set_number(&suspects, row->unit, since_ms);
         if (at_ms - since_ms < CONFIRM_MS || (row->may_pass && !has_booted)) {

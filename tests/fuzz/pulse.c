@@ -22,7 +22,7 @@ static void use_pulse(struct sightings *s, const struct pulse *p)
     scoped_buf once = {0}, twice = {0};
     struct pulse again;
     check_version(NULL, ID, p->version);
-    must(p->services.size <= PULSE_SERVICES_MAX);
+    must(p->services.size <= SERVICE_REPORT_MAX);
     must(p->time_s >= 0 && p->uptime_ms >= 0 && p->expires_s >= 0);
     fuzz_touch(p->services);
     pulse_write(p, &once);

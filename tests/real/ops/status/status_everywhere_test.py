@@ -13,7 +13,7 @@ from harness import joined, metrics, rig, tap
 from harness.browser import Browser
 from harness.joined import machines
 from harness.tap import expect, expect_equal, test
-from status_test import PATIENCE, await_status, contains, screen, status
+from status_test import PATIENCE, await_status, contains, mount_only, screen, status
 from ui_link_test import Command
 
 tap.TESTS.clear()  # those of the imported files
@@ -106,6 +106,45 @@ def a_failure_on_another_member_is_a_note(_):
     await_status(n1, ["member_down"])
     contains(n1.run("machine", "remove", "n3", PATIENCE),
              "  keelfs enable election redis\n  keelfs share nginx\n  keelfs agent add site ")
+
+
+@test(limit=180)
+def mount_only_machines_report_but_see_only_themselves(_):
+    n1, web1, web2, db = ms = machines("n1", "web1", "web2", "db")
+    for m in ms:
+        report(m, WELL)
+    report(db, "postgresql,share,running")
+    n1.init()
+    mount_only(web1, n1)
+    mount_only(web2, n1)
+    mount_only(db, n1, "--prefix", "/db/")
+    shows(n1, ("nginx", "running", "n1 web1 web2"), ("postgresql", "running", "db"))
+    expect_equal(raw_report(n1).count(WELL), 2, "the copies of one text: the member's, and the mounts'")
+    expect("nginx" not in raw_report(n1, db), "a mount-only machine gets other machines' services")
+    expect_equal(status(db)["all_services"], [])
+    contains(screen(db, 1, "--everywhere"), "cannot see other machines' services")
+
+    n1.run("put", "/leaders/redis/1", "n1", "--lease", n1.run("lease", "grant", "600").split()[1])
+    tap.wait_until(lambda: "elections=redis," in raw_report(n1, web1), 30, "the election", pause=0.3)
+    expect("redis" not in raw_report(n1, db), "a confined machine sees an election that it may not read")
+
+    report(web2, FAILED)
+    stop_reporting(db)
+    shows(n1, ("nginx", "failing", "web2"), ("nginx", "running", "n1 web1"), ("postgresql", "unreported", "db"))
+    contains(n1.run("machine", "remove", db.id(), PATIENCE), "  keelfs share postgresql\n")
+
+
+@test(limit=180, soak="it waits until a machine counts as down")
+def a_machine_that_is_down_is_not_shown_as_running(_):
+    n1, web = machines("n1", "web")
+    report(web, WELL)
+    n1.init()
+    mount_only(web, n1)
+    shows(n1, ("nginx", "running", "web"), (None, "unreported", "n1"))
+    web.stop(signal.SIGKILL)
+    await_status(n1, ["mount_down"], 90)
+    expect_equal({state for _, state, _ in rows(n1)}, {"unreported"})
+    contains(n1.run("machine", "remove", "web", PATIENCE), "  keelfs share nginx\n")
 
 
 @test(limit=240, soak="each browser test takes seconds of CPU")

@@ -6,6 +6,7 @@ import collections
 import json
 import re
 import shlex
+import time
 
 from harness import rig, tap
 from harness.tap import expect, expect_equal, test
@@ -276,7 +277,7 @@ def routine_work_raises_no_false_alarm(base):
         m.run(invitation(n1))
     for m in ms:
         add_units(m)
-        add_service(m, "monitor", "ExecStart=sh -c 'while sleep 1; do keelfs status -w json >>/root/seen; done'")
+        add_service(m, "monitor", "ExecStart=sh -c 'while sleep 1; do keelfs status --everywhere -w json >>/root/seen; done'")
     n1.run(DEPLOY)
     for m in ms:
         is_ok(m)
@@ -290,7 +291,50 @@ def routine_work_raises_no_false_alarm(base):
         reboot(m)
         is_ok(m, share="running", register="running")
     codes = collect_warnings(ms, "a rolling reboot")
-    expect_equal(codes & {"reload_failed", "shared_service_failed", "elected_service_failed"}, set())
+    expect_equal(codes & {"reload_failed", "shared_service_failed", "elected_service_failed", "service_failed",
+                          "election_missing"}, set())
+
+
+@with_machines
+def a_member_shows_each_kind_of_failure_on_another_machine(base):
+    n1, m = start_with_mount(base)
+    await_status(n1, "web's services", lambda s: {"share", "agent", "leader", "register", "render", "mount"} == {
+        row["kind"] for row in s["all_services"] if "web" in row["machines"] and row["state"] in ("running", "leading", "mounted")})
+    for fault, text, repair in (
+            ("systemctl kill -s KILL app", "app has failed", "true"),
+            ("echo typo >/etc/app/conf", "app has failed to reload", "echo good >/etc/app/conf"),
+            ("rm -r /etc/pool", "the rendered file pool does not work", "mkdir /etc/pool"),
+            ("echo FALL=0 >>/etc/keelfs/register/app.env; systemctl restart " + REGISTER,
+             "the registration of app does not work", "sed -i '$d' /etc/keelfs/register/app.env"),
+            ("echo TTL=1 >/etc/keelfs/leader/one.env; systemctl restart --no-block " + LEADER,
+             "the elected service one does not work", "rm /etc/keelfs/leader/one.env")):
+        m.run("mkdir -p /etc/keelfs/leader")
+        say(m, fault)
+        began = time.monotonic()
+        fix = reports(n1, "service_failed", "^%s on web$" % text, "note")
+        tap.note("after %.0f s" % (time.monotonic() - began))
+        say(n1, "keelfs status | grep -E '^(OK here|Warn)' && ! keelfs status --everywhere >/dev/null")
+        say(m, repair)
+        follow(m, fix, "systemctl")
+        eventually(n1, "keelfs status --everywhere >/dev/null")
+    say(m, "rm -r /etc/site")
+    reports(n1, "service_failed", "the agent of site does not work on web", "note")
+    say(n1, DEPLOY)
+    eventually(n1, "keelfs status --everywhere >/dev/null")
+
+    tap.note("=== while nothing changes, the reporter starts no process")
+    is_ok(m, leader="leading", register="running", render="running")
+    faults = "cut -d ' ' -f 11 /proc/$(systemctl show -P MainPID keelfs-report)/stat"  # of its children
+    eventually(m, "a=$(%s); systemd-run -q true; mount -t tmpfs x /mnt; umount /mnt; sleep 9; [ $a = $(%s) ]" % (faults, faults))
+
+    tap.note("=== a service that runs without its election, and a stopped reporter")
+    add_service(n1, "one", "ExecStart=sleep infinity")
+    say(n1, "keelfs status >/dev/null && systemctl start one")
+    fix = reports(n1, "election_missing", "^one runs")
+    say(n1, "systemctl mask keelfs-leader@one && keelfs status >/dev/null && systemctl unmask keelfs-leader@one")
+    say(n1, fix.split(",")[0] + " && keelfs status >/dev/null")
+    say(m, "systemctl stop keelfs-report")
+    eventually(n1, "keelfs status | grep 'keelfs-share@app: not reported by web'")
 
 
 if __name__ == "__main__":
