@@ -761,6 +761,23 @@ def a_linearizable_mount_that_is_cut_off_shows_nothing_old(base):
             expect_equal(calls.join(*readers), 0, "readers that failed")
 
 
+@test(limit=120)
+def a_reload_refuses_to_make_a_mount_linearizable(base):
+    """The kernel would keep its names and listings."""
+    def configure(consistency):
+        calls.put(base + "/member.yaml", ("data-dir: %s/data\nmount: %s/m\nmount-options: noopen,consistency=%s\n" % (
+            base, base, consistency)).encode())
+
+    rig.need_root("noopen")
+    configure("serializable")
+    with contextlib.closing(rig.Node(base=base, mounts=("m",), arguments=["--config-file", base + "/member.yaml"])) as node:
+        node.start()
+        configure("linearizable")
+        os.kill(node.pid, signal.SIGUSR2)
+        tap.wait_until(lambda: "the old server process keeps running" in node.output(), 20, "the refusal")
+        expect("mount options" in node.output(), node.output())
+
+
 def wait_until_read(path, value):
     """Expects the value from the first read that does not time out."""
     def attempt():

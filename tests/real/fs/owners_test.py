@@ -127,7 +127,8 @@ def a_missing_account_gets_its_file_once_it_exists(base):
         one.etc.ids.pop("late")
         one.etc.add(stranger=963)
         tap.wait_until(lambda: owner(one.app + "/key")[0] != 963, 10, "the removal of the account")
-        for name, options in (("strict", ""), ("cached", ",consistency=serializable"), ("noopen", ",noopen")):
+        for name, options in (("strict", ""), ("cached", ",consistency=serializable"), ("noopen", ",noopen"),
+                              ("current", ",noopen,consistency=linearizable")):
             mount = stack.enter_context(third(base, one.endpoint, name, options, {"stranger": 963}))
             places.append((mount, mount.root + "/app/key"))
         for machine, path in places:
