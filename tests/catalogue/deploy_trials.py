@@ -94,7 +94,8 @@ class Deploying(Trials):
         self.deploy_well("heals")
 
     def watch(self):
-        self.last.must("systemctl stop $daemon")
+        sockets = self.last.must("systemctl show -P TriggeredBy $daemon")  # they would start it again
+        self.last.must("systemctl stop %s $daemon" % sockets)
         is_told = self.fleet.within(lambda: " on " + self.last.name in self.first.warnings().get("deploy_unhealthy", ""), 1.5)
         self.set("watch", Cell("", "" if is_told else SILENT))
         self.last.must("systemctl reset-failed; systemctl start $daemon")

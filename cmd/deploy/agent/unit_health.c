@@ -26,10 +26,23 @@ static bool is_exempt(const struct buf *unit)
     return unit_is_job(unit) || daemon_is_elected("", unit);
 }
 
+/* Whether D-Bus, or a socket or path that is active, would start the unit. */
+static bool starts_on_demand(const struct buf *unit)
+{
+    scoped_arena arena = {0};
+    struct units triggers = {0};
+    bool is_ready = fields_has(unit, "Type", "dbus");
+    if (!fields_has(unit, "TriggeredBy", "")) {
+        (void)daemons_read(&arena, fields_get(unit, "TriggeredBy"), &triggers);
+    }
+    for (size_t i = 0; i < triggers.count; i++) {
+        is_ready |= fields_has(&triggers.all[i], "ActiveState", "active");
+    }
+    return is_ready;
+}
+
 static enum condition condition_of(const struct buf *unit)
 {
-    const bool starts_on_demand = !fields_has(unit, "TriggeredBy", "") ||
-                                  fields_has(unit, "Type", "dbus");
     const bool is_changing = !fields_has(unit, "Job", "") ||
                              fields_has(unit, "ActiveState", "deactivating");
     /* The unit of an init script stays active after its last process. */
@@ -45,7 +58,7 @@ static enum condition condition_of(const struct buf *unit)
     case UNIT_STARTING:
         return CHANGING;
     case UNIT_STOPPED:
-        return is_changing ? CHANGING : starts_on_demand ? WELL : STOPPED;
+        return is_changing ? CHANGING : starts_on_demand(unit) ? WELL : STOPPED;
     case UNIT_FAILED:
         return FAILED;
     case UNIT_RESTARTING:

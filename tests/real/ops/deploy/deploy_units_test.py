@@ -67,6 +67,16 @@ def watching_starts_no_process_and_notices_an_empty_unit(base):
 
 
 @in_the_soak
+def an_idle_service_is_healthy_while_its_socket_listens(base):
+    with cluster(1, share=None) as (m,):
+        m.put("/etc/systemd/system/app.socket", "[Socket]\nListenStream=/run/app.sock\n[Install]\nWantedBy=sockets.target\n")
+        m.say("systemctl stop app; systemctl -q enable --now app.socket; " + ADD)
+        m.say(DEPLOY % "one")
+        m.say("systemctl start app; systemctl stop app.socket app")
+        m.refuses(DEPLOY % "two", "app.service is not running")
+
+
+@in_the_soak
 def a_stopped_service_or_a_health_command_gets_no_check_of_units(base):
     with cluster(1, share=None) as (m,):
         expect("nothing will notice" not in m.say(ADD + "--health true"), "a warning despite --health")
