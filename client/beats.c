@@ -80,7 +80,10 @@ void beats_reset(struct client *c)
 
 bool beats_expect(struct client *c)
 {
-    const int64_t seconds = stall_status_ms(c) / 1000;
+    const int64_t status_ms = stall_status_ms(c);
+    const int64_t members_ms = channel_members_ms(&c->channel);
+    const int64_t seconds =
+        (members_ms < status_ms ? members_ms : status_ms) / 1000;
     if (seconds != c->beats.seconds) {
         beats_reset(c); /* the number of endpoints has changed */
         c->beats.seconds = seconds;
