@@ -23,6 +23,24 @@ const struct ctl_flag ctl_ca_rotate_flags[] = {
     {0},
 };
 
+/* A large fleet's list changes with every request, so it is cut short. */
+static void print_progress(const char *list)
+{
+    enum { SHOWN_BYTES = 400 };
+    const char *end =
+        strlen(list) > SHOWN_BYTES ? strchr(list + SHOWN_BYTES, ')') : NULL;
+    size_t others = 0;
+    for (const char *at = end; at != NULL && *at != '\0'; at++) {
+        others += *at == '(';
+    }
+    if (others > 0) {
+        (void)fprintf(stderr, "Waiting for%.*s and %zu more\n",
+                      (int)(end + 1 - list), list, others);
+    } else {
+        (void)fprintf(stderr, "Waiting for%s\n", list);
+    }
+}
+
 /* Repeats the request "rotate-finish" until the response's `field`, a list of
  * those that are not ready, is empty, or until the timeout expires. */
 static const struct buf *wait_for(const struct buf *request, const char *field,
@@ -36,7 +54,7 @@ static const struct buf *wait_for(const struct buf *request, const char *field,
         loop_now_ns() < until_ns) {
         if (!fields_has(r, field, fields_get(&shown, field))) {
             fields_set(&shown, field, fields_get(r, field));
-            (void)fprintf(stderr, "Waiting for%s\n", fields_get(r, field));
+            print_progress(fields_get(r, field));
         }
         machine_sleep_ms(RETRY_MS);
     }

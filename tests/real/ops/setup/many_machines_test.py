@@ -108,7 +108,7 @@ def timed(member, *words):
 
 def check_web_page(member, total):
     ui = rig.Process([member.binary, "ui"], env=member.environment, text=True, stdout=subprocess.PIPE,
-                     preexec_fn=rig.die_with_parent)
+                     stderr=subprocess.DEVNULL, preexec_fn=rig.die_with_parent)
     with contextlib.closing(Browser(rig.directory())) as b:
         b.open(ui.stdout.readline().strip())
         b.sees("Sign out", limit=30)
@@ -123,7 +123,8 @@ def etcd_users(member):
     base = rig.directory()
     url, peer = ("http://127.0.0.1:%d" % port for port in free_ports(2))
     member.run("snapshot", "save", "--command-timeout=60s", base + "/db")
-    subprocess.run(["etcdctl", "snapshot", "restore", base + "/db", "--data-dir", base + "/data"], check=True, capture_output=True)
+    subprocess.run(["etcdctl", "snapshot", "restore", base + "/db", "--data-dir", base + "/data"], check=True,
+                   capture_output=True)
     pki = member.pki
     url = url.replace("http:", "https:")
     with open(base + "/log", "wb") as log:
