@@ -33,6 +33,7 @@ members:
   antiAffinity: required
   # Settings of 'keelfs server', such as {ETCD_QUOTA_BACKEND_BYTES: "4294967296"}.
   env: {}
+  # A member admits one client connection for each 128 KiB of a memory limit, so 10,000 need 2Gi.
   resources:
     requests: {cpu: 100m, memory: 256Mi}
   # On OpenShift, set the three IDs to null.
