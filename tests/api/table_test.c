@@ -66,10 +66,10 @@ TEST(table, errors_are_etcds_to_the_letter)
     EXPECT_TEXT(API_NO_DOWNGRADE.text, "etcdserver: no inflight downgrade job");
 }
 
-/* etcd-surface 1.1: 49 rpcs, and two of health; and eight of our own. */
+/* etcd-surface 1.1: 49 rpcs, and two of health; and nine of our own. */
 TEST(table, every_rpc_has_a_row_and_one_way_to_run)
 {
-    EXPECT_INT(api_rpcs_count, 59);
+    EXPECT_INT(api_rpcs_count, 60);
     for (size_t i = 0; i < api_rpcs_count; i++) {
         const struct api_rpc *r = &api_rpcs[i];
         EXPECT_INT(r->path[0], '/');
@@ -90,6 +90,7 @@ TEST(table, every_rpc_has_a_rule_for_the_access_log)
         EXPECT(r->access != API_ACCESS_ROOT || r->log == API_LOG_CHANGE);
         EXPECT_INT(r->log == API_LOG_QUIET,
                    r->begin == api_keepalive_begin || r->run == api_beats ||
+                       r->run == api_pulse ||
                        strstr(r->path, ".Health/") != NULL);
     }
 }
