@@ -7,13 +7,14 @@ import http.client
 import json
 import os
 import re
+import shutil
 import signal
 
 from harness import joined, metrics, rig, tap
 from harness.browser import Browser
 from harness.joined import machines
 from harness.tap import expect, expect_equal, test
-from status_test import PATIENCE, await_status, contains, mount_only, screen, status
+from status_test import PATIENCE, await_status, contains, mount_only, screen, states, status
 from ui_link_test import Command
 
 tap.TESTS.clear()  # those of the imported files
@@ -142,9 +143,34 @@ def a_machine_that_is_down_is_not_shown_as_running(_):
     mount_only(web, n1)
     shows(n1, ("nginx", "running", "web"), (None, "unreported", "n1"))
     web.stop(signal.SIGKILL)
+    shows(n1, ("nginx", "unreported", "web"))
+    tap.expect_rate(states(status(n1))["web"] == "up", "the report got old only when the machine counted as down")
     await_status(n1, ["mount_down"], 90)
     expect_equal({state for _, state, _ in rows(n1)}, {"unreported"})
     contains(n1.run("machine", "remove", "web", PATIENCE), "  keelfs share nginx\n")
+
+
+@test(limit=180, soak="it sets up a cluster twice")
+def a_restore_in_place_prints_each_members_commands(_):
+    n1, n2, n3 = ms = members()
+    report(n3, WELL + " redis,leader,standby bind9,share,idle")
+    tap.wait_until(lambda: "bind9" in raw_report(n1), 30, "the list in n3's record", pause=0.3)
+    n1.run("snapshot", "save", "--compact", n1.root + "/backup")
+    for m in ms:
+        m.stop()
+    shutil.rmtree(n1.root + "/var/lib/keelfs")
+    output = n1.set_up("restore", n1.root + "/backup")
+    n1.start()
+    pieces = re.findall(r"^On (\w+):\n  keelfs leave --force\n  keelfs (join [^&\n]*)(.*)", output, re.M)
+    enable = "&& systemctl enable --now keelfs-share@"
+    expect_equal([(name, shares) for name, _, shares in pieces],
+                 [("n2", enable + "nginx"), ("n3", "%snginx %sbind9" % (enable, enable))], output)
+    for m, (_, join, _) in zip((n2, n3), pieces):
+        m.run("leave", "--force")
+        m.note_command(m.run(*join.split()))
+        m.start()
+    found = await_status(n1, [], n2="up", n3="up")
+    expect_equal([m["address"] for m in found["machines"]], [m.address for m in ms])
 
 
 @test(limit=240, soak="each browser test takes seconds of CPU")
