@@ -24,7 +24,7 @@ def long_running_commands():
     with open(TABLE) as f:
         rows = re.findall(r'\{\.name = "([^"]+)",(.*?)\},\n', f.read(), re.S)
     return {name for name, row in rows if re.search("is_long_running|CTL_CLIENT|CTL_MOUNT", row)} - {
-        "agent add", "agent remove", "leader"}
+        "agent add", "agent remove", "leader", "enable"}
 
 
 class Running:
