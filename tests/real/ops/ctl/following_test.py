@@ -19,7 +19,7 @@ TABLE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../../../cm
 
 
 def long_running_commands():
-    """Reads the command table. Two commands have the agent's connection, but end at once.
+    """Reads the command table. Three commands have the agent's connection, but end at once.
     `leader` needs systemd, and has the connection of `register`."""
     with open(TABLE) as f:
         rows = re.findall(r'\{\.name = "([^"]+)",(.*?)\},\n', f.read(), re.S)
