@@ -145,6 +145,9 @@ void flags_each_unknown_variable(const struct flags *f,
                                  char *const *environment,
                                  void (*unknown)(void *arg, const char *name),
                                  void *arg);
+/* Whether "KEELFS_NAME=VALUE" may be meant for the flag `setting`: its name
+ * begins alike, or differs by a typo. */
+bool flags_variable_resembles(const char *variable, const char *setting);
 
 /* One call for each flag that was given and is not simply used: a line to warn
  * with.  ST_INVALID for the first that is refused. */

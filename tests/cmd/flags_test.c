@@ -324,6 +324,16 @@ TEST(flags, unknown_variables_of_etcd_are_told)
     flags_fini(&r.flags);
 }
 
+TEST(flags, a_misspelled_variable_resembles_its_setting)
+{
+    EXPECT(flags_variable_resembles("KEELFS_BACKUPS_DIR=x", "backup-dir"));
+    EXPECT(flags_variable_resembles("KEELFS_BAKCUP_DIR=x", "backup-dir"));
+    EXPECT(flags_variable_resembles("KEELFS_BACKUP_DIRECTORY=x", "backup-dir"));
+    EXPECT(flags_variable_resembles("KEELFS_MOUNTPOINT=/x", "mount"));
+    EXPECT(!flags_variable_resembles("KEELFS_PORT=tcp://x", "mount"));
+    EXPECT(!flags_variable_resembles("MOUNT=/x", "mount"));
+}
+
 /* --- what is said about flags that are not used --- */
 
 static const char *review(struct rig *r)

@@ -123,7 +123,7 @@ def a_client_port_in_use_is_a_failure_when_asked_for(base):
 def variables_configure_it_and_lose_against_flags(base):
     os.makedirs(base + "/m")
     environment = dict(os.environ, ETCD_DATA_DIR=base + "/from-variable", KEELFS_MOUNT=base + "/m",
-                       ETCD_NAME="variable", ETCD_NMAE="typo")
+                       ETCD_NAME="variable", ETCD_NMAE="typo", KEELFS_BACKUPS_DIR="typo", KEELFS_SERVICE_HOST="of Kubernetes")
     with open(base + "/log", "wb") as log:
         process = subprocess.Popen([rig.keelfs(), "server", "--name", "flag"], env=environment, cwd=base,
                                    stdout=log, stderr=log, preexec_fn=rig.die_with_parent)
@@ -133,7 +133,8 @@ def variables_configure_it_and_lose_against_flags(base):
     process.send_signal(signal.SIGINT)
     expect_equal(process.wait(), 0, "exit status")
     expect("ETCD_NAME: overridden by --name" in get(base + "/log"), get(base + "/log"))
-    expect("ETCD_NMAE: unknown environment variable" in get(base + "/log"), get(base + "/log"))
+    unknown = [line.split(": unknown")[0].split()[-1] for line in get(base + "/log").splitlines() if "unknown environ" in line]
+    expect_equal(sorted(unknown), ["ETCD_NMAE", "KEELFS_BACKUPS_DIR"], "the unknown variables")
 
 
 @test()
