@@ -82,7 +82,9 @@ def the_list_has_local_times_short_authors_and_diffs(base: str) -> None:
         shell("echo bad >f", other)
         lease = run(server, "lease", "grant", 600).stdout.split()[1]
         run(server, "put", "/leader", "n1", "--lease", lease)
+        run(server, "put", "/servers/n1", "up", "--lease", lease)
         run(server, "lease", "revoke", lease)
+        expect("keys with a lease" in run(server, "changes", "/servers").stderr, "the list does not say what it omits")
         run(server, "put", "/a\x1b\n", "1")
         run(server, "put", "/f2", "1")
         expect_equal(summaries(server), ["created /f2", r'created "/a\033\n"', "changed /f", "created /f"])
