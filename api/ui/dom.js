@@ -68,12 +68,20 @@ export function nameMachines(machines) {
     .forEach(element => fill(element, machineName(element.dataset.machine)));
 }
 
+const authorFields = text => Object.fromEntries(text.split(" ").map(one => one.split("=")));
+
+// The machine on which an author ran, as `keelfs locks` shows it; undefined if it is not known.
+export function machineOf(text) {
+  const { member, user, address, host } = authorFields(text ?? "");
+  return machineNames.get(user?.match(/^keelfs\.machine\.(.+)/)?.[1]) ?? (address ? host ?? address : member);
+}
+
 // The author of a revision, as `keelfs changes` shows it; null if it is not known.  A click shows the member's whole text.
 export function author(text) {
   if (!text) {
     return null;
   }
-  const { member, user, cause, address, host, uid, login, program, person } = Object.fromEntries(text.split(" ").map(one => one.split("=")));
+  const { member, user, cause, address, host, uid, login, program, person } = authorFields(text);
   const machine = member === "default" ? host : member;
   const id = user?.match(/^keelfs\.machine\.(.+)/)?.[1];
   const verified = id ? el("span", { "data-machine": id }, machineName(id)) : user ?? address ?? cause ?? "unknown";

@@ -1,7 +1,7 @@
 // The Leases view: leases with their keys, and the locks and elections that those keys represent.
 import { DENIED, call, range } from "./api.js";
 import { INTERNAL, decode, endOf, linkTo, nameOf } from "./bytes.js";
-import { author, button, count, el, fill, table } from "./dom.js";
+import { author, button, count, el, fill, machineOf, table } from "./dom.js";
 
 const PAGE = 50;
 const KEYS_SHOWN = 5;
@@ -53,13 +53,13 @@ async function locks(leases) {
 
 // One mount's record of its locks on a file (fs/lock/record.h): lines of words, numbers in hexadecimal,
 // and the file's key at the end.
-function lockRecord({ key, value }, names) {
+function lockRecord({ key, value, author: written }, names) {
   const at = value.startsWith("name ") ? 0 : value.indexOf("\nname ") + 1;
   const lines = value.slice(0, at).split("\n").map(line => line.split(" "));
   const member = lines.find(line => line[0] === "member")?.[1];
-  const place = names.has(member) ? ` via member ${names.get(member)}` : "";
+  const place = machineOf(written) ?? names.get(member);
   const processes = word => lines.filter(line => line[0] === word).map(([, call, access, , , , pid]) =>
-    `process ${parseInt(pid, 16)}${place} (${access === "write" ? "exclusive" : "shared"} ${call})`);
+    `process ${parseInt(pid, 16)}${place ? ` on ${place}` : ""} (${access === "write" ? "exclusive" : "shared"} ${call})`);
   return { file: key.slice(0, key.lastIndexOf("/")), name: value.slice(at + 5), holders: processes("has"), waiters: processes("waits") };
 }
 

@@ -6,6 +6,7 @@
 
 CTL_COMMAND(leader);
 CTL_COMMAND(lock_or_fence);
+CTL_COMMAND(locks);
 CTL_COMMAND(register);
 CTL_FLAGS(register);
 CTL_COMMAND(render);

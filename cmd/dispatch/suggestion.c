@@ -51,7 +51,8 @@ static const struct {
     {"unshare", "did you mean 'share --stop'?"},
     {"web,gui,dashboard", "did you mean 'ui'?"},
     {"login", "use sudo, or give each command --user, or --cert and --key"},
-    {"unlock", "a lock is released when the 'keelfs lock' that holds it ends"},
+    {"unlock", "a lock is released when its holder ends; 'keelfs locks' lists "
+               "the holders"},
     {"unregister,deregister", "did you mean 'disable registration'? Otherwise "
                               "end the 'keelfs register' that keeps the key."},
     {"undeploy", "did you mean 'agent remove'? To return to an earlier "

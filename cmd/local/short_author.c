@@ -7,13 +7,6 @@
 
 #define NAMES_TIMEOUT_MS 1000
 
-struct bytes author_field(struct bytes author, enum kv_author_tag tag)
-{
-    const size_t start = kv_author_before(author, tag).size + 2;
-    const struct bytes through = kv_author_before(author, tag + 1);
-    return start < through.size ? bytes_after(through, start) : BYTES_NONE;
-}
-
 /* Returns "" for a machine that was removed, or that this one may not see. */
 static const char *machine_name(struct bytes id)
 {
@@ -50,7 +43,7 @@ static const char *machine_name(struct bytes id)
 static bool put_field(struct buf *to, const char *before, struct bytes author,
                       enum kv_author_tag tag)
 {
-    const struct bytes value = author_field(author, tag);
+    const struct bytes value = kv_author_field(author, tag);
     buf_puts(to, value.size > 0 ? before : "");
     kv_author_value_text(to, value);
     return value.size > 0;
@@ -59,7 +52,7 @@ static bool put_field(struct buf *to, const char *before, struct bytes author,
 /* Returns nothing unless the verified user is a machine. */
 static struct bytes machine_id_in(struct bytes author)
 {
-    const struct bytes user = author_field(author, KV_AUTHOR_USER);
+    const struct bytes user = kv_author_field(author, KV_AUTHOR_USER);
     const struct bytes prefix = bytes_of(PKI_MACHINE_USER);
     return bytes_starts_with(user, prefix) ? bytes_after(user, prefix.size)
                                            : BYTES_NONE;
@@ -84,15 +77,15 @@ void short_author_put_user(struct buf *to, struct bytes author)
     const bool has_user = put_field(to, "", author, KV_AUTHOR_PERSON) ||
                           put_field(to, "", author, KV_AUTHOR_LOGIN) ||
                           put_field(to, "uid ", author, KV_AUTHOR_UID);
-    if (!has_user || author_field(author, KV_AUTHOR_ADDRESS).size > 0) {
+    if (!has_user || kv_author_field(author, KV_AUTHOR_ADDRESS).size > 0) {
         /* A machine chooses its name, which alone would look like a user's. */
         const bool is_machine = machine_id_in(author).size > 0;
         buf_puts(to, has_user ? " via " : is_machine ? "unknown via " : "");
         put_verified_party(to, author);
         return;
     }
-    const bool is_unnamed = bytes_equal(author_field(author, KV_AUTHOR_MEMBER),
-                                        bytes_of("default"));
+    const bool is_unnamed = bytes_equal(
+        kv_author_field(author, KV_AUTHOR_MEMBER), bytes_of("default"));
     (void)put_field(to, " on ", author,
                     is_unnamed ? KV_AUTHOR_HOST : KV_AUTHOR_MEMBER);
 }
@@ -100,7 +93,7 @@ void short_author_put_user(struct buf *to, struct bytes author)
 void short_author_put(struct buf *to, struct bytes author)
 {
     short_author_put_user(to, author);
-    const struct bytes program = author_field(author, KV_AUTHOR_PROGRAM);
+    const struct bytes program = kv_author_field(author, KV_AUTHOR_PROGRAM);
     if (bytes_starts_with(program, bytes_of(UNDO_PROGRAM))) {
         buf_puts(to, ", undo");
     } else if (bytes_starts_with(program, bytes_of(REVERT_PROGRAM))) {
@@ -108,4 +101,12 @@ void short_author_put(struct buf *to, struct bytes author)
     } else {
         (void)put_field(to, ", ", author, KV_AUTHOR_PROGRAM);
     }
+}
+
+void short_author_put_machine(struct buf *to, struct bytes author)
+{
+    const struct bytes id = machine_id_in(author);
+    struct bytes name = bytes_of(id.size > 0 ? machine_name(id) : "");
+    name = name.size > 0 ? name : kv_author_machine(author);
+    kv_author_value_text(to, name.size > 0 ? name : bytes_of("unknown"));
 }

@@ -5,9 +5,6 @@
 
 #include "lib/kv/author.h"
 
-/* Returns the field's value, which is empty if the record lacks it. */
-struct bytes author_field(struct bytes author, enum kv_author_tag tag);
-
 /* Appends "bob on n1" if a member saw the user itself, and "bob via web" if the
  * client reported the user. The verified party follows "via": a machine, a user
  * of the store, or an address. This needs no session, but may block once, for
@@ -15,5 +12,8 @@ struct bytes author_field(struct bytes author, enum kv_author_tag tag);
 void short_author_put_user(struct buf *to, struct bytes author);
 /* Also appends the program: "bob on n1, vim". */
 void short_author_put(struct buf *to, struct bytes author);
+/* Appends only the machine on which the author ran: the verified one if this
+ * machine may see its name, and otherwise as kv_author_machine(). */
+void short_author_put_machine(struct buf *to, struct bytes author);
 
 #endif

@@ -13,6 +13,7 @@
 #include "fs/core/quorum.h"
 #include "fs/lock/state.h"
 #include "lib/base/must.h"
+#include "lib/kv/author.h"
 #include "lib/kv/hidden_leader.h"
 
 #define LINE_SIZE_MAX 2048 /* bytes; a member's name may have 1024 */
@@ -250,9 +251,13 @@ struct locks_text {
     struct buf *to, path;
 };
 
+/* The member stands in for an empty `machine`. */
 static void add_locks_of(struct locks_text *t, const char *what,
-                         uint64_t member, const struct fs_lock_table *table)
+                         struct bytes machine, uint64_t member,
+                         const struct fs_lock_table *table)
 {
+    scoped_buf name = {0};
+    kv_author_value_text(&name, machine);
     for (size_t i = 0; i < table->count; i++) {
         const struct fs_lock *l = &table->locks[i];
         char end[24] = "";
@@ -261,8 +266,9 @@ static void add_locks_of(struct locks_text *t, const char *what,
         }
         add(t->to, "%s %s %s %" PRIu64 "-%s %s %" PRIu32 " %.*s", what,
             fs_lock_kind_name(l->kind), l->exclusive ? "write" : "read",
-            l->start, end, name_of(t->status, member), l->pid,
-            (int)t->path.size, (const char *)t->path.data);
+            l->start, end,
+            name.size > 0 ? buf_text(&name) : name_of(t->status, member),
+            l->pid, (int)t->path.size, (const char *)t->path.data);
     }
 }
 
@@ -271,6 +277,8 @@ static void add_locks(const struct fs *fs, const struct kv_status *s,
                       struct buf *to, struct fs_filter *filter)
 {
     struct locks_text t = {.status = s, .to = to};
+    const struct bytes own =
+        kv_author_field(fs->options.lock_author, KV_AUTHOR_HOST);
     list_each (at, &fs->locks->all) {
         const struct fs_locked *l = container_of(at, struct fs_locked, link);
         struct fs_lock_table waits = {.count = 0};
@@ -279,19 +287,19 @@ static void add_locks(const struct fs *fs, const struct kv_status *s,
                         &t.path)) {
             continue; /* not shown here */
         }
-        add_locks_of(&t, "has", s->header.member_id, &l->own);
+        add_locks_of(&t, "has", own, s->header.member_id, &l->own);
         list_each (o, &l->others) {
-            const struct fs_lock_record *r =
-                &container_of(o, struct fs_lock_other, link)->record;
-            add_locks_of(&t, "has", r->member, &r->held);
+            const struct fs_lock_other *other = fs_lock_other_at(o);
+            add_locks_of(&t, "has", buf_bytes(&other->machine),
+                         other->record.member, &other->record.held);
         }
         fs_locked_waiters(l, &waits);
-        add_locks_of(&t, "waits", s->header.member_id, &waits);
+        add_locks_of(&t, "waits", own, s->header.member_id, &waits);
         fs_lock_table_fini(&waits);
         list_each (o, &l->others) {
-            const struct fs_lock_record *r =
-                &container_of(o, struct fs_lock_other, link)->record;
-            add_locks_of(&t, "waits", r->member, &r->waits);
+            const struct fs_lock_other *other = fs_lock_other_at(o);
+            add_locks_of(&t, "waits", buf_bytes(&other->machine),
+                         other->record.member, &other->record.waits);
         }
         if (filter != NULL) {
             fs_filter_add(filter, fs_locked_name(l), 0, 1, buf_bytes(to));

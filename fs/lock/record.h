@@ -22,7 +22,7 @@ struct fs_lock_record {
     /* No other mount uses the file's locks. This mount grants them without the
      * store, and need not record them until another mount waits. */
     bool all;
-    uint64_t member; /* the member that serves the mount */
+    uint64_t member; /* that has the mount; 0 for a remote mount */
     /* A revision at which the file had `name`, for kv_lock_revision().
      * fs_lock_record_read() does not set it. */
     int64_t seen;

@@ -3,6 +3,7 @@
 
 import contextlib
 import fcntl
+import json
 import os
 import random
 import re
@@ -274,6 +275,36 @@ def a_user_of_one_prefix_shares_locks_with_a_member(base):
         with locked(site.own + "/secret/name"):  # its record keeps this name
             os.rename(site.own + "/secret/name", site.own + "/app/moved")
             expect_equal(try_lock(root + "/moved"), "EAGAIN", "a lock on a file that was moved in")
+
+
+@test()
+def each_holder_of_a_lock_is_listed_under_its_own_machine(base):
+    host, pid = socket.gethostname(), os.getpid()
+    with Site(base) as site:
+        for name in "far", "near":
+            site.run("put", "/app/" + name, "1")
+        root, other = site.mount(), site.mount("other")
+
+        def listed(mount):
+            lines = calls.read(mount + "/.keelfs/locks").decode().splitlines()
+            return {os.path.basename(line.split()[-1]): line.split()[4] for line in lines}
+
+        def claims():
+            return [(c["name"], c["kind"], c["state"], c["machine"], c.get("pid"))
+                    for c in json.loads(site.run("locks", "-w", "json"))["locks"]]
+
+        expect_equal(claims(), [])
+        for count in 1, 2:
+            locker = subprocess.Popen([rig.keelfs(), "--endpoints", site.server.endpoint, "lock", "--ttl=60", "queue"],
+                                      stdout=subprocess.DEVNULL)
+            site.callback(locker.wait)
+            site.callback(locker.kill)
+            tap.wait_until(lambda: len(claims()) == count, 20, "the request for the lock")
+        with locked(root + "/far"), locked(site.own + "/app/near"):
+            for mount, far in (site.own, host), (root, host), (other, "-"):
+                tap.wait_until(lambda: listed(mount) == {"far": far, "near": "s1"}, 20, "the list of " + mount)
+            expect_equal(claims(), [("/app/far", "flock", "holds", host, pid), ("/app/near", "flock", "holds", "s1", pid),
+                                    ("queue", "lock", "holds", host, None), ("queue", "lock", "waits", host, None)])
 
 
 @test(limit=120)

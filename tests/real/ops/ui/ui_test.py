@@ -482,7 +482,7 @@ def a_file_lock_is_one_row(b: Browser, s: Server) -> None:
             b.open(own.url + "/ui/#/leases")
             b.sees("/job")
             expect_equal(rows(b, "[aria-label='Locks and elections'] tbody tr"),
-                         ["/job " + " ".join("process %d via member default (exclusive flock)" % p.pid for p in lockers)],
+                         ["/job " + " ".join("process %d on default (exclusive flock)" % p.pid for p in lockers)],
                          "the locks")
         finally:
             for locker in lockers:
