@@ -170,7 +170,9 @@ void init_print_tokens(const struct machine *m, const struct args *a)
         (void)printf("%s  keelfs join %s %s\n",
                      n > 0 ? ""
                            : "\nOn each machine that you want to add as a "
-                             "member, run one of these commands:\n",
+                             "member, run one of these commands\n(as ./keelfs "
+                             "in the archive's directory, if it is not "
+                             "installed there):\n",
                      buf_text(&address), buf_text(&text));
     }
     result_close();

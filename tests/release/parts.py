@@ -16,8 +16,8 @@ IN_GUESTS = {"promises": "tests/kernel/promises_test.py", "splice": "tests/real/
 ON_LINUX_6_12 = {
     "late replay": ["tests/real/fs/late_workers_test.py", "a new directory survives the late replay of a rename"],
     "differential": ["tests/differential/differential.py", "--tap", "--calls", "500"]}
-# The tutorial and the tests of ordinary tools, each with the names of its tests if not all of them run.
-WITH_UUTILS = (["ops/manual/operations", "the tutorial and the readme work"], ["fs/session"], ["fs/tools"], ["fs/past"],
+# Examples of the manual and the tests of ordinary tools, each with the names of its tests if not all of them run.
+WITH_UUTILS = (["ops/manual/operations", "the answers and the daily tasks work"], ["fs/session"], ["fs/tools"], ["fs/past"],
                ["fs/manual"], ["fs/splice"])
 # These programs of the soak form parts of their own.
 SEPARATE = {"upgrade": ("real compat", "real mixed", "real stored_data"), "kubernetes": ("real chart", "real volumes"),

@@ -23,7 +23,7 @@ tap.TESTS.clear()  # those of the imported files
 HERE = pathlib.Path(__file__).resolve().parent
 NATIVE = {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine())
 SOAK = "it compiles the program twice"
-PROGRAMS = "systemd-sysv,dbus,nginx-light,curl,inotify-tools,procps,libnss-systemd,libnss-myhostname"
+PROGRAMS = "systemd-sysv,dbus,nginx-light,redis-server,curl,procps,libnss-systemd,libnss-myhostname"
 
 BUSYBOX_MACHINE = r"""
 mount --make-rprivate /
@@ -84,10 +84,6 @@ class Shell(operations_test.Machine):
                        input="link set lo up\naddress add 10.0.0.%d/24 dev eth\nlink set eth up\n"
                              "route add default dev eth\n" % number)
 
-    def end(self):
-        """Debian 11's curl adds the reason to a status code."""
-        return [line.replace("503 Service Temporarily Unavailable", "503") for line in super().end()]
-
     def check(self, command, wanted=""):
         *lines, status = self.run("%s; printf '\\n%%d' $?" % command)
         output = "\n".join(lines)
@@ -101,6 +97,12 @@ class Shell(operations_test.Machine):
     def close(self):
         self.shell.kill()
         self.shell.wait()
+
+
+def entered(number, machine):
+    """Returns a shell on a machine that has booted with an empty network namespace."""
+    return Shell(number, ["nsenter", "--target", machine.first, "--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup",
+                          "--root", "--wd", "bash", "--noprofile", "--norc"])
 
 
 @test(limit=3600, needs=("readelf", "sha256sum"), soak=SOAK)
@@ -140,12 +142,8 @@ def tutorial_on(base, lower, program):
             m = machines.Machine(base, lower, "n%d" % number, ["unshare", "--net"])
             booted.append(m)
             m.put("/root/keelfs", program)
-            shells[m.name] = Shell(number, ["nsenter", "--target", m.first, "--mount", "--uts", "--ipc", "--net", "--pid",
-                                            "--cgroup", "--root", "--wd", "bash", "--noprofile", "--norc"])
-            m.run("systemctl disable --now nginx")  # the tutorial counts the workers of its own
-            shells[m.name].check("chmod +x keelfs; keelfs() { $(type -P keelfs || echo /root/keelfs) \"$@\"; }")
-            # Debian 11's nginx lacks the option -e.
-            shells[m.name].run('nginx -h 2>&1 | grep -q -- "-e " || nginx() { command nginx "${@:1:2}"; }')
+            shells[m.name] = entered(number, m)
+            shells[m.name].check("chmod +x keelfs")
         n1, n2, _, n4 = shells.values()
         n1.check("grep PRETTY_NAME /etc/os-release; systemctl --version | head -n 1; grep ^hosts /etc/nsswitch.conf")
         n1.check("! ldconfig -p | grep -E 'libfuse|liblmdb|libuv|libprotobuf|libyaml' && ! command -v fusermount3")
@@ -154,7 +152,7 @@ def tutorial_on(base, lower, program):
 
         n1.check("id keelfs && mkdir /cluster/app && echo one >/cluster/app/conf")
         token = n1.check("keelfs token create --mount-only --prefix /app/")
-        n4.check("keelfs join --mount-only 10.0.0.1 " + operations_test.TOKEN.search(token)[0], "enabled and running")
+        n4.check("./keelfs join --mount-only 10.0.0.1 " + operations_test.TOKEN.search(token)[0], "enabled and running")
         n4.check("cat /cluster/conf", "one")
         # An upgrade to a different file keeps the mount, and the files that are open on it.
         n2.check("exec 7</cluster/app/conf; echo >>keelfs; ./keelfs install", "systemctl restart keelfs.service")

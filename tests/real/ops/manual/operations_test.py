@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The transcripts of the README and the manual, command by command, on machines of their own.
+"""The transcripts of the manual, command by command, on machines of their own.
 
 "n1$ COMMAND" on a page runs on the machine n1, "all$ COMMAND" on n1, n2 and n3 at once.  A
 comment "<!-- test: NAME -->" runs the commands under that name in hidden_steps.txt.  A file
@@ -26,7 +26,7 @@ DOCS = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../../../doc
 HIDDEN_STEPS = os.path.join(os.path.dirname(os.path.abspath(__file__)), "hidden_steps.txt")
 MACHINES = 4
 TOKEN = re.compile(r"keelfs1-\S+")
-ID = re.compile(r"\b[0-9a-f]{13,16}\b")
+ID = re.compile(r"\b[0-9a-f]{13,16}\b|^\d+(?=  \d{4}-)|(?<= )\d+(?= --yes)")  # of a member or lease, or a change's number
 END = "--- end of what it prints ---"
 
 SYSTEMCTL = r"""#!/bin/bash
@@ -115,6 +115,7 @@ class Machine:
         for folder in ("root", "work", "files/usr/local/bin", "files/root"):
             os.makedirs(os.path.join(here, folder))
         shutil.copy(rig.keelfs(), os.path.join(here, "files/usr/local/bin/keelfs"))
+        os.symlink("/usr/local/bin/keelfs", os.path.join(here, "files/root/keelfs"))
         if shutil.which("nginx"):
             install_nginx(pathlib.Path(here, "files"))
         with open(os.path.join(here, "files/usr/local/bin/systemctl"), "w") as f:
@@ -301,15 +302,10 @@ def follow(base, *pages, setup=None):
     expect(not wrong, "\n".join(wrong))
 
 
-@test(limit=300, needs=("ip", "unshare", "curl", "inotifywait", "nginx"))
-def the_tutorial_and_the_readme_work(base):
-    follow(base, "getting-started/TUTORIAL.md", ("../README.md", None, "Try it"))
-
-
-@test(limit=400, needs=("ip", "unshare", "curl", "inotifywait", "nginx", "age"), soak="it repeats the tutorial")
+@test(limit=400, needs=("ip", "unshare", "curl", "inotifywait", "nginx", "age"), soak="takes a minute")
 def the_deployment_guide_and_the_recipes_work(base):
     expect((nginx_root() / "etc/nginx").exists(), "the package nginx-common is missing from %s" % nginx_root())
-    follow(base, "getting-started/TUTORIAL.md", "guides/DEPLOY.md", ("guides/SERVICES.md", "Recipes"))
+    follow(base, ("getting-started/TUTORIAL.md", None, "2. Share nginx"), "guides/DEPLOY.md", ("guides/SERVICES.md", "Recipes"))
 
 
 @test(limit=300, needs=("ip", "unshare", "curl"))
