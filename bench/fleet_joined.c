@@ -1,0 +1,237 @@
+/* Simulated joined machines for bench/joined. Each runs the code of `keelfs
+ * mount --pki-dir` without FUSE: its own TLS connection with beats and pulses,
+ * a mirror of all keys, and the threads for renewals and heartbeats.
+ *
+ *   bench-fleet-joined KEY PKI-DIRECTORY...
+ *
+ * The machines start one after another. Each reads KEY linearizably when it has
+ * started, and after each event. When all have read the same value, the program
+ * prints it. It runs until it is killed, or a machine is refused as a copy.
+ */
+
+#include <arpa/inet.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include "client/address_book.h"
+#include "client/mirror/mirror.h"
+#include "cmd/local/cert_renewal.h"
+#include "lib/base/file.h"
+#include "lib/base/time_units.h"
+#include "lib/pki/files.h"
+
+#define REQUEST_MS     5000 /* a mount's default */
+#define START_PAUSE_NS (SECOND_NS / 200)
+#define REREAD_NS      (SECOND_NS / 10)
+#define FIRST_SOURCE   0x7f010000U /* 127.1.0.0 */
+#define SOURCES        0x10000U
+
+struct machine {
+    const char *dir;
+    char *endpoints;
+    struct address_book book;
+    struct client *client;
+    struct renewal *renewal;
+    struct mirror *mirror;
+    struct kv_watch watch;
+    struct kv_range read;
+    struct loop_timer *read_timer;
+    int64_t event_revision, read_revision;
+    bool is_loaded, is_reading;
+};
+
+static struct loop *loop;
+static struct loop_timer *start_timer;
+static struct bytes key;
+static struct kv_keys all_keys;
+static struct machine *machines;
+static size_t count, started_count;
+static int64_t newest_revision;
+static size_t newest_count; /* the machines that have read that revision */
+
+/* Replaces libc's function, to give each connection another source address.
+ * Members limit the connections and requests of one address. */
+int connect(int fd, __CONST_SOCKADDR_ARG to, socklen_t size)
+{
+    static _Atomic uint32_t serial;
+    const int on = 1;
+    const struct sockaddr_in source = {
+        .sin_family = AF_INET,
+        .sin_addr.s_addr = htonl(FIRST_SOURCE + serial++ % SOURCES)};
+    if (to.__sockaddr__->sa_family == AF_INET) {
+        must(setsockopt(fd, IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, &on,
+                        sizeof on) == 0);
+        must(bind(fd, (const struct sockaddr *)&source, sizeof source) == 0);
+    }
+    return (int)syscall(SYS_connect, fd, to.__sockaddr__, size);
+}
+
+static void check(enum status st, const struct fault *why)
+{
+    if (st != ST_OK) {
+        (void)fprintf(stderr, "bench-fleet-joined: %s\n", why->text);
+        exit(1);
+    }
+}
+
+static void count_read(struct machine *m, const struct kv_item *item)
+{
+    if (item->mod_revision > newest_revision) {
+        newest_revision = item->mod_revision;
+        newest_count = 0;
+    }
+    const bool is_new = item->mod_revision > m->read_revision;
+    m->read_revision = item->mod_revision;
+    if (is_new && m->read_revision == newest_revision &&
+        ++newest_count == count) {
+        (void)printf("%.*s\n", (int)item->value.size,
+                     (const char *)item->value.data);
+    }
+}
+
+static void read_done(struct kv_call *call)
+{
+    struct machine *m = container_of(call, struct machine, read.call);
+    const bool has_value =
+        call->status == ST_OK && m->read.result.items_count == 1;
+    m->is_reading = false;
+    if (has_value) {
+        count_read(m, &m->read.result.items[0]);
+    }
+    if (!has_value || m->read_revision < m->event_revision) {
+        loop_timer_at(m->read_timer, loop_now_ns() + REREAD_NS);
+    }
+}
+
+static void start_read(void *arg)
+{
+    struct machine *m = arg;
+    if (!m->is_reading) {
+        m->is_reading = true;
+        m->read =
+            (struct kv_range){.call = {.done = read_done, .any_revision = true},
+                              .spec.keys.key = key};
+        kv_range(mirror_kv(m->mirror), &m->read);
+    }
+}
+
+static void on_events(struct kv_watch *watch, const struct kv_event *events,
+                      size_t events_count, struct kv_header header)
+{
+    struct machine *m = container_of(watch, struct machine, watch);
+    (void)header;
+    for (size_t i = 0; i < events_count; i++) {
+        if (bytes_equal(events[i].item.key, key)) {
+            m->event_revision = events[i].item.mod_revision;
+            start_read(m);
+        }
+    }
+}
+
+static void on_state(void *arg, enum status st)
+{
+    struct machine *m = arg;
+    if (st != ST_OK || m->is_loaded) {
+        return;
+    }
+    m->is_loaded = true;
+    m->watch = (struct kv_watch){
+        .keys = all_keys, .first = true, .on_events = on_events};
+    kv_watch(mirror_kv(m->mirror), &m->watch);
+    start_read(m);
+    if (started_count < count) {
+        loop_timer_at(start_timer, loop_now_ns() + START_PAUSE_NS);
+    }
+}
+
+/* Like its namesake in cmd/mount/mount.c. */
+static bool on_refused(void *arg, const char *why)
+{
+    const struct machine *m = arg;
+    (void)why;
+    if (client_reach(m->client, NULL) != CLIENT_REFUSED_CERTIFICATE ||
+        renewal_is_denied(m->renewal)) {
+        return true;
+    }
+    renewal_hurry(m->renewal);
+    return false;
+}
+
+static void on_copy(void *arg)
+{
+    const struct machine *m = arg;
+    (void)fprintf(stderr, "bench-fleet-joined: %s counts as a copy\n", m->dir);
+    _exit(2);
+}
+
+static void start_client(struct machine *m)
+{
+    char cert[PATH_MAX], private_key[PATH_MAX], ca[PATH_MAX];
+    const struct tls_options tls = {
+        .cert_file = path_join(m->dir, PKI_CERT, cert),
+        .key_file = path_join(m->dir, PKI_KEY, private_key),
+        .ca_file = path_join(m->dir, PKI_TRUSTED, ca),
+        .http = true,
+        .verify = true};
+    const char *endpoints[CLIENT_ENDPOINTS_MAX];
+    struct client_options options = {.endpoints = endpoints,
+                                     .book = &m->book,
+                                     .request_ms = REQUEST_MS,
+                                     .seed = (uint64_t)loop_now_ns(),
+                                     .on_refused = on_refused,
+                                     .arg = m};
+    struct fault why;
+    for (char *rest = m->endpoints; rest != NULL;) {
+        must(options.endpoints_count < count_of(endpoints));
+        endpoints[options.endpoints_count++] = strsep(&rest, ",");
+    }
+    m->book.given = "";
+    m->book.trust = ADDRESS_TRUST_ALWAYS;
+    (void)path_join(m->dir, PKI_ENDPOINTS, m->book.file);
+    address_book_read(&m->book);
+    check(tls_new(&tls, &options.tls, &why), &why);
+    check(client_new(loop, &options, &m->client, &why), &why);
+}
+
+static void start_next(void *arg)
+{
+    struct machine *m = &machines[started_count++];
+    (void)arg;
+    start_client(m);
+    m->renewal = renewal_start(m->dir, loop, m->client, on_copy, m);
+    m->read_timer = loop_timer_new(loop, start_read, m);
+    const struct mirror_options options = {.keys = &all_keys,
+                                           .keys_count = 1,
+                                           .client = m->client,
+                                           .lease_root = all_keys.key,
+                                           .request_ms = REQUEST_MS,
+                                           .on_state = on_state,
+                                           .arg = m};
+    m->mirror = mirror_new(loop, client_kv(m->client), &options);
+}
+
+int main(int argc, char **argv)
+{
+    struct fault why;
+    if (argc < 3) {
+        (void)fputs("usage: bench-fleet-joined KEY PKI-DIRECTORY...\n", stderr);
+        return 2;
+    }
+    (void)setvbuf(stdout, NULL, _IOLBF, 0);
+    key = bytes_of(argv[1]);
+    all_keys = (struct kv_keys){bytes_of("/"), bytes_of("0")};
+    count = (size_t)argc - 2;
+    machines = xcalloc(count, sizeof *machines);
+    /* This sets the start time of the process, so no thread may run yet. */
+    for (size_t i = 0; i < count; i++) {
+        machines[i].dir = argv[i + 2];
+        machines[i].endpoints = renewal_prepare(machines[i].dir, false);
+    }
+    check(loop_new(&(struct loop_options){0}, &loop, &why), &why);
+    start_timer = loop_timer_new(loop, start_next, NULL);
+    start_next(NULL);
+    loop_run(loop);
+    return 0;
+}
