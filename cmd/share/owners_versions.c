@@ -59,8 +59,8 @@ static bool conclude(struct laggards *l, const char *remedy,
 
 /* --- a cluster of `keelfs init` --- */
 
-/* Each member knows the versions of the mount-only machines that call it. They
- * all try the members in the same order, so one normally knows them all. */
+/* Members tell each other the versions of the mount-only machines. Those of
+ * 0.10.0 do not, but the first in the list normally knows them all. */
 static const char *oldest_mount(const struct overview *o)
 {
     const char *best = "";
