@@ -154,10 +154,10 @@ groups:
           description: "Run 'keelfs status' on a member, which gives the fix."
 
       - alert: ServiceFailed
-        expr: max by (kind, name) (keelfs_service_machines{job="etcd", state="failing"}) > 0
+        expr: max by (kind, name) (keelfs_service_machines{job="etcd", state=~"failing|holding"}) > 0
         for: 2m
         annotations:
-          summary: "{{ $labels.name }} ({{ $labels.kind }}) has failed on {{ $value }} of the machines"
+          summary: "{{ $labels.name }} ({{ $labels.kind }}) has failed, or holds back a change, on {{ $value }} of the machines"
           description: "Run 'keelfs status' on a member, which names the machines and gives the fix."
 
       - alert: DeploymentIncomplete

@@ -87,8 +87,8 @@ bool service_groups_match(const struct service_group *a,
 
 enum rank { RANK_FAILURE, RANK_UNIT, RANK_REST };
 
-/* "failing" is the first state in the alphabet, so a service's first group
- * tells whether it has a failure. */
+/* "failing" and "holding" are the first states in the alphabet, so a service's
+ * first group tells whether it has a failure. */
 static enum rank rank_of(const struct service_row *first)
 {
     const bool is_unit =

@@ -12,7 +12,8 @@
 
 static const char kinds[] = "agent,leader,mount,register,render,share";
 static const char states[] =
-    SERVICE_FAILING "," SERVICE_UNREPORTED ",idle,leading,mounted,running,"
+    SERVICE_FAILING "," SERVICE_HOLDING "," SERVICE_UNCONFIRMED
+                    "," SERVICE_UNREPORTED ",idle,leading,mounted,running,"
                     "standby,starting,stopped,unknown,waiting";
 
 /* --- writing --- */
@@ -35,7 +36,9 @@ static void put_row(struct buf *to, const struct service_row *row)
     if (row->code == NULL) {
         buf_puts(to, row->state);
     } else {
-        buf_printf(to, SERVICE_FAILING ",%s,", row->code);
+        const bool holds = strcmp(row->code, "share_held_back") == 0;
+        buf_printf(to, "%s,%s,", holds ? SERVICE_HOLDING : SERVICE_FAILING,
+                   row->code);
         put_name(to, row->culprit);
     }
 }
@@ -135,7 +138,8 @@ bool service_row_parse(struct arena *arena, struct bytes text,
         ret->name = "";
         return true;
     }
-    if (strcmp(ret->state, SERVICE_FAILING) == 0) {
+    if (strcmp(ret->state, SERVICE_FAILING) == 0 ||
+        strcmp(ret->state, SERVICE_HOLDING) == 0) {
         ret->code = take(&rest);
         ret->culprit = take(&rest);
     }

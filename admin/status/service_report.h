@@ -3,9 +3,9 @@
  *
  *   /cluster,mount,mounted nginx,share,failing,reload_failed,nginx
  *
- * A row has a name, a kind and a state. A failing one also has a code, and the
- * unit to restart. There is no free text, and the reader words the fix. An
- * empty line means that there is no report. */
+ * A row has a name, a kind and a state. A failing or holding one also has a
+ * code, and the unit to restart. There is no free text, and the reader words
+ * the fix. An empty line means that there is no report. */
 #ifndef ADMIN_STATUS_SERVICE_REPORT_H
 #define ADMIN_STATUS_SERVICE_REPORT_H
 
@@ -20,6 +20,10 @@
 #define SERVICE_REPORT_UNITS "units"
 
 #define SERVICE_FAILING    "failing"
+/* A share keeps running on its earlier files, because a change has failed. */
+#define SERVICE_HOLDING "holding"
+/* The row looks like a failure, which has not lasted yet. */
+#define SERVICE_UNCONFIRMED "unconfirmed"
 #define SERVICE_UNREPORTED "unreported"
 /* Stands for the rows that are missing. It sorts last, and has no name. */
 #define SERVICE_ROW_OTHERS "~,machine," SERVICE_UNREPORTED

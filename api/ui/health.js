@@ -7,11 +7,7 @@ const PAUSE_PER_MACHINE = 2; // ms between overviews, whose cost for the members
 
 // `machines` is what `keelfs status` shows.  It is null for users other than root, and in a cluster that `keelfs init`
 // did not create.  The problems are then the members to which this member has no connection.
-export const health = {
-    machines : null,
-    services : [],
-    problems : []
-};
+export const health = { machines: null, services: [], problems: [] };
 
 let isBusy = false;
 let deniedToken;

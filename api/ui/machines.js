@@ -1,5 +1,4 @@
-// The machines, services and problems that `keelfs status` shows.  The section
-// is hidden while health.machines is null.
+// The machines, services and problems that `keelfs status` shows.  The section is hidden while health.machines is null.
 import { el, fill, size, table } from "./dom.js";
 import { health } from "./health.js";
 
@@ -33,29 +32,16 @@ const machineRow = (m, urls) => el("tr", {},
 const problemLine = p => el(p.severity === "note" ? "p.state" : "p.wrong", {},
   el("strong", {}, `${p.severity[0].toUpperCase()}${p.severity.slice(1)}: ${p.text}.`), ` Fix: ${p.fix}`);
 
-const KINDS = {
-    leader : "election",
-    register : "registration",
-    render : "rendered file"
-};
-const MARKS = {
-    failing : ".ill",
-    running : ".well",
-    mounted : ".well",
-    leading : ".well",
-    standby : ".well"
-};
+const KINDS = { leader: "election", register: "registration", render: "rendered file" };
+const STATES = { holding: "holding back a change", unconfirmed: "possibly failing", unreported: "not reported" };
+const MARKS = { failing: ".ill", holding: ".ill", running: ".well", mounted: ".well", leading: ".well", standby: ".well" };
 
-const serviceRow = s => el(
-    "tr", {}, el("th", {scope : "row"}, s.name ?? "all others"),
-    el("td.whole", {}, s.name ? KINDS[s.kind] ?? s.kind : "–"),
-    el("td", {},
-       el(`span.health${MARKS[s.state] ?? ""}`, {},
-          s.state.replace("unreported", "not reported"))),
-    el("td", {}, s.machines.join(", "),
-       s.count > s.machines.length ? ` and ${s.count - s.machines.length} more`
-                                   : ""),
-    el("td", {}, s.fix ?? "–"));
+const serviceRow = s => el("tr", {},
+  el("th", { scope: "row" }, s.name ?? "all others"),
+  el("td.whole", {}, s.name ? KINDS[s.kind] ?? s.kind : "–"),
+  el("td", {}, el(`span.health${MARKS[s.state] ?? ""}`, {}, STATES[s.state] ?? s.state)),
+  el("td", {}, s.machines.join(", "), s.count > s.machines.length ? ` and ${s.count - s.machines.length} more` : ""),
+  el("td", {}, s.fix ?? "–"));
 
 // A member has no name until it has started, but its peer URL has the machine's host.
 const hostOf = address => address.replace(/^\w+:\/\//, "").replace(/:\d+$/, "");
@@ -67,10 +53,8 @@ export class MachinesSection {
     this.problems = el("div");
     this.table = el("div");
     this.services = el("div");
-    this.element = el(
-        "div", {},
-        el("section", {}, el("h2", {}, "Machines"), this.problems, this.table),
-        el("section", {}, el("h2", {}, "Services"), this.services));
+    this.element = el("div", {}, el("section", {}, el("h2", {}, "Machines"), this.problems, this.table),
+      el("section", {}, el("h2", {}, "Services"), this.services));
     this.element.hidden = true;
   }
 
@@ -91,16 +75,12 @@ export class MachinesSection {
     fill(this.table, table("Machines", COLUMNS, rows),
       hidden > 0 ? el("p.state", {}, `More machines: ${hidden}. To list them: keelfs status --all`) : null);
     this.table.firstChild.scrollLeft = scrolled;
-    const shown = JSON.stringify([ health.problems, health.services ]);
+    const shown = JSON.stringify([health.problems, health.services]);
     if (shown !== this.shown) { // keeps the selection of a user who copies a command
       this.shown = shown;
       fill(this.problems, health.problems.map(problemLine));
-      fill(this.services, table("Services",
-                                [
-                                    "Service", "Kind", "State", "Machines",
-                                    "Fix, on those machines"
-                                ],
-                                health.services.map(serviceRow)));
+      fill(this.services, table("Services", ["Service", "Kind", "State", "Machines", "Fix, on those machines"],
+        health.services.map(serviceRow)));
     }
     return [...left];
   }

@@ -24,12 +24,9 @@ function warning() {
   }
   // Alarms are among the problems that `keelfs status` finds.
   const alarms = health.machines ? [] : (status?.errors ?? []).map(text => ({ severity: "critical", text }));
-  const problems =
-      [ "critical", "warning" ]
-          .flatMap(severity => [...alarms, ...health.problems].filter(
-                       problem => problem.severity === severity))
-          .concat(health.problems.filter(problem => problem.code ===
-                                                    "service_failed"));
+  const problems = ["critical", "warning"].flatMap(severity =>
+    [...alarms, ...health.problems].filter(problem => problem.severity === severity))
+    .concat(health.problems.filter(problem => problem.code === "service_failed"));
   const more = problems.length > 1 ? ` (and ${count(problems.length - 1, "more problem")})` : "";
   const text = [...problems.slice(0, 1).map(problem => problem.text + more),
     ...(status?.warnings ?? []).map(line => line.replace(/^warning: /, ""))].join("; ");

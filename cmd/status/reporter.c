@@ -42,7 +42,7 @@ static int64_t now_ms(void)
 
 /* --- judging --- */
 
-/* Turns each failure that has not lasted into "unknown". Returns whether there
+/* Withholds each failure that has not lasted. Returns whether there
  * is one. */
 static bool hold_back(struct watch *w, struct service_row *rows, size_t count)
 {
@@ -61,9 +61,10 @@ static bool hold_back(struct watch *w, struct service_row *rows, size_t count)
         }
         const int64_t since_ms = known_ms != 0 ? known_ms : at_ms;
         fields_set_number(&suspects, row->unit, since_ms);
-        if (at_ms - since_ms < CONFIRM_MS || (row->may_pass && !has_booted)) {
+        const bool is_booting = row->may_pass && !has_booted;
+        if (is_booting || at_ms - since_ms < CONFIRM_MS) {
             row->code = NULL;
-            row->state = has_booted ? "unknown" : "starting";
+            row->state = is_booting ? "starting" : SERVICE_UNCONFIRMED;
             has_held = true;
         }
     }

@@ -87,6 +87,11 @@ def a_failure_on_another_member_is_a_note(_):
     expect("service" not in "".join(metric_lines(n2, "keelfs_status_problems")), "the failure counts as a problem")
     expect_equal(raft_index(n1), index, "the Raft index after a change of state")
 
+    report(n2, "/cluster,mount,mounted nginx,share,holding,share_held_back,nginx")
+    contains(screen(n1, 0), "OK here; nginx has failed on n3; more",
+             "failing on n3; holding back a change on n2; running on n1")
+    report(n2, WELL)
+
     tap.note("only known kinds, states and codes, and plain names, are shown")
     report(n3, "a,share,failing,x\"y,a b,share,failing,unit_failed,b;reboot -c,share,running $d,share,running "
                "e,cron,running f,share,fine g\\x2dh,render,failing,unit_failed,g\\x2dh a,share,failing,busy_file,a")

@@ -299,7 +299,8 @@ def routine_work_raises_no_false_alarm(base):
 def a_member_shows_each_kind_of_failure_on_another_machine(base):
     n1, m = start_with_mount(base)
     await_status(n1, "web's services", lambda s: {"share", "agent", "leader", "register", "render", "mount"} == {
-        row["kind"] for row in s["all_services"] if "web" in row["machines"] and row["state"] in ("running", "leading", "mounted")})
+        row["kind"] for row in s["all_services"]
+        if "web" in row["machines"] and row["state"] in ("running", "leading", "mounted")})
     for fault, text, repair in (
             ("systemctl kill -s KILL app", "app has failed", "true"),
             ("echo typo >/etc/app/conf", "app has failed to reload", "echo good >/etc/app/conf"),
