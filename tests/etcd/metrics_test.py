@@ -315,7 +315,7 @@ def alert_rules_are_silent_until_something_is_wrong(addresses: list[str]) -> Non
     with open(path) as f:
         text = f.read()
     expect_equal(set(re.findall(r"- alert: (\w+)", text)),
-                 {*BAD, *BACKUP_ALERTS, *CERTIFICATE_ALERTS, "SaveFailed", "StatusProblem"}, "rules")
+                 {*BAD, *BACKUP_ALERTS, *CERTIFICATE_ALERTS, "SaveFailed", "StatusProblem", "ServiceFailed"}, "rules")
     inputs = watched(addresses)
     asked = set(re.findall(r"\b(?:up|(?:etcd|grpc)_[a-z_]+)(?=\{)", text))
     missing = asked - {line["series"].partition("{")[0] for line in inputs}
