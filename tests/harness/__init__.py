@@ -1,4 +1,4 @@
-"""The modules that the tests of real processes share. README.md lists them."""
+"""The modules that the tests of real processes share. README.md introduces them."""
 
 import glob
 import os
