@@ -33,10 +33,9 @@ void former_services_print(const char *report)
         {"leader", "  keelfs enable election ", "\n"},
         {"share", "  keelfs share ", "\n"},
         {"agent", "  keelfs agent add ", " --directory DIR\n"},
-        {"register", "  keelfs enable registration ",
-         " --key KEY --value VALUE\n"},
+        {"register", "  keelfs enable registration ", " KEY VALUE\n"},
         {"render", "  keelfs enable rendering ",
-         " --prefix PREFIX --to FILE --each LINE\n"}};
+         " PREFIX --to FILE --each LINE\n"}};
     scoped_buf text = {0};
     for (size_t i = 0; i < count_of(commands); i++) {
         put_commands(&text, report, commands[i][0], commands[i][1],
