@@ -20,15 +20,10 @@ static int64_t late_ns(const struct client *c)
            (c->beats.seconds * 1000 + SILENCE_PROBE_MS) * NS_PER_MS;
 }
 
-bool beats_are_on_time(const struct client *c)
-{
-    return is_open(c) && loop_now_ns() < late_ns(c);
-}
-
 void beats_check(void *client)
 {
     struct client *c = client;
-    if (beats_are_on_time(c)) {
+    if (is_open(c) && loop_now_ns() < late_ns(c)) {
         loop_timer_at(c->beats.timer, late_ns(c));
     } else {
         silence_note_late_beat(c);
@@ -36,11 +31,25 @@ void beats_check(void *client)
     }
 }
 
+/* Beats continue on a connection that has run out of stream IDs, or on which
+ * nothing reaches the member, and they keep keepalive pings from being sent. */
+static bool carries_requests(const struct client *c)
+{
+    const bool is_poll_lost =
+        c->probe.call.client != NULL &&
+        loop_now_ns() - c->probe_ns > c->options.keepalive_ms * NS_PER_MS;
+    return channel_is_open(&c->channel) && !is_poll_lost;
+}
+
 /* An empty beat repeats the previous one. */
 static void beat_received(struct grpc_client_call *call, struct bytes message)
 {
     struct client *c = container_of(call, struct client, beats.stream.call);
     struct channel_call *q = &c->beats.stream;
+    if (!carries_requests(c)) {
+        channel_next(&c->channel);
+        return;
+    }
     if (message.size > 0) {
         buf_clear(&q->reply);
         buf_append(&q->reply, message);

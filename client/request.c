@@ -324,6 +324,7 @@ void requests_expire(void *client)
             requests_recall(c);
         } else if (suspect) {
             member_suspect(c); /* alive, but no answer */
+            member_refresh(c); /* if there is no other, a poll tests the link */
         }
     }
     set_deadline_timer(c);

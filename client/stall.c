@@ -4,8 +4,9 @@
  * large, and a new connection makes a mirror verify its copy. So when a request
  * has waited for a fifth of the timeout, the client requests the member's
  * status. It switches if no status arrives within another fifth, or if two in a
- * row report no leader. It stays while beats are on time (beats.c), because the
- * status then only waits behind other data.
+ * row report no leader. It stays during a download, because the status then
+ * only waits behind that. Beats (beats.c) are no reason to stay: they also come
+ * from a member that receives nothing.
  *
  * A member whose disk has stalled still responds, and a client that only
  * watches has no request that could be slow.  So the status also arrives
@@ -21,6 +22,8 @@
 #define INTERVALS       5
 #define INTERVAL_MS_MIN 100
 #define STRIKES_MAX     2
+/* More than beats and a few events bring between two checks. */
+#define DOWNLOAD_BYTES_MIN 2048
 /* The search for a better member restarts after this time. */
 #define SEARCH_NS (5000 * NS_PER_MS)
 
@@ -94,12 +97,15 @@ void stall_check(void *client)
         stall_reset(c); /* the slow request has ended */
         check_after(c, since_ns);
     } else if (c->stall_probe.call.client != NULL) {
+        const uint64_t before = c->stall_bytes;
+        c->stall_bytes = channel_received_bytes(&c->channel);
         check_after(c, now_ns);
-        if (!beats_are_on_time(c)) {
+        if (c->stall_bytes - before < DOWNLOAD_BYTES_MIN) {
             member_suspect(c);
         }
     } else {
         check_after(c, now_ns);
+        c->stall_bytes = channel_received_bytes(&c->channel);
         c->stall_probe.done = probe_ended;
         status_request(c, &c->stall_probe, 0);
     }

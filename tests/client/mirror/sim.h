@@ -61,9 +61,11 @@ struct grpc_conn {
     struct loop_timer *timer, *server_timer, *client_timer;
     bool is_down; /* on the client's side */
     bool is_dead; /* on the server's side */
+    bool is_deaf; /* nothing from the client arrives */
     bool has_eof; /* EOF follows the bytes in to_client */
     bool was_heard, was_pinged;
     int64_t received_ns;
+    uint64_t received_bytes;
 };
 
 enum sim_method {

@@ -18,22 +18,23 @@ static void ignore_end(struct kv_watch *w, enum status why, int64_t revision)
     (void)w, (void)why, (void)revision;
 }
 
-/* Connects to one of three members. The counts of calls then begin at 0. */
-static void begin(size_t beats_count)
+/* Connects to one of the members. The counts of calls then begin at 0. */
+static void begin_with(size_t members_count, size_t beats_count)
 {
     static const char *const endpoints[] = {"0", "1", "2"};
     struct fault fault;
     memset(&sim, 0, sizeof sim);
     sim.seed = test_seed();
     prng_init(&sim.random, sim.seed);
-    sim.endpoints_count = sim.native_count = count_of(endpoints);
+    sim.endpoints_count = sim.native_count = members_count;
     sim.beats_count = beats_count;
     list_init(&sim.conns);
     list_init(&sim.streams);
     sim_loop_begin();
     sim_store_begin();
-    const struct client_options options = {
-        .endpoints = endpoints, .endpoints_count = 3, .request_ms = 5000};
+    const struct client_options options = {.endpoints = endpoints,
+                                           .endpoints_count = members_count,
+                                           .request_ms = 5000};
     must(client_new(sim_loop(), &options, &client, &fault) == ST_OK);
     watch = (struct kv_watch){.keys = {sim_key(0), {(const uint8_t *)"", 1}},
                               .on_events = ignore_events,
@@ -41,6 +42,11 @@ static void begin(size_t beats_count)
     kv_watch(client_kv(client), &watch);
     sim_run_for(5000 * MS);
     memset(sim.calls, 0, sizeof sim.calls);
+}
+
+static void begin(size_t beats_count)
+{
+    begin_with(3, beats_count);
 }
 
 static void end(void)
@@ -126,11 +132,15 @@ TEST(beats, a_read_that_waits_behind_other_data_stays_with_its_member)
 {
     begin(3);
     const struct grpc_conn *newest = sim.newest;
+    /* An HTTP/2 frame of an unknown type, which the client skips. */
+    static const uint8_t download[9 + 4096] = {0, 4096 >> 8, 0, 0x7f};
     struct kv_range range = {.call = {.done = ignore_result, .status = ST_IO},
                              .spec.keys.key = sim_key(0)};
     sim.holds_responses = true;
     kv_range(client_kv(client), &range);
     for (int i = 0; i < 20; i++) {
+        buf_append(&connection()->to_client,
+                   (struct bytes){download, sizeof download});
         sim_store_change();
         sim_run_for(200 * MS);
     }
@@ -138,6 +148,61 @@ TEST(beats, a_read_that_waits_behind_other_data_stays_with_its_member)
     sim_run_for(1000 * MS);
     EXPECT_INT(range.call.status, ST_OK);
     EXPECT(sim.newest == newest);
+    end();
+}
+
+TEST(beats, a_member_that_sends_but_receives_nothing_is_left_in_time)
+{
+    begin(3);
+    struct kv_range range = {.call = {.done = ignore_result, .status = ST_IO},
+                             .spec.keys.key = sim_key(0)};
+    connection()->is_deaf = true;
+    kv_range(client_kv(client), &range);
+    for (int i = 0; i < 20; i++) {
+        sim_store_change();
+        sim_run_for(200 * MS);
+    }
+    EXPECT_INT(range.call.status, ST_OK);
+    end();
+}
+
+TEST(beats, the_only_member_is_dialed_again_if_it_receives_nothing)
+{
+    begin_with(1, 1);
+    struct kv_range range = {.call.done = ignore_result,
+                             .spec.keys.key = sim_key(0)};
+    connection()->is_deaf = true;
+    kv_range(client_kv(client), &range);
+    sim_run_for(25000 * MS);
+    EXPECT_INT(range.call.status, ST_TIMEOUT);
+    kv_range(client_kv(client), &range);
+    sim_run_for(6000 * MS);
+    EXPECT_INT(range.call.status, ST_OK);
+    end();
+}
+
+/* Set to make the connection that is in use run out of stream IDs. */
+static const struct grpc_conn *exhausted;
+
+#define CHECK "nghttp2_session_check_request_allowed"
+int real_check(nghttp2_session *s) __asm__("__real_" CHECK);
+int fake_check(nghttp2_session *s) __asm__("__wrap_" CHECK);
+
+int fake_check(nghttp2_session *s)
+{
+    return (exhausted == NULL || exhausted != sim.newest) && real_check(s);
+}
+
+TEST(beats, a_connection_without_stream_ids_is_replaced)
+{
+    begin(3);
+    struct kv_range range = {.call = {.done = ignore_result, .status = ST_IO},
+                             .spec.keys.key = sim_key(0)};
+    exhausted = sim.newest;
+    kv_range(client_kv(client), &range);
+    sim_run_for(6000 * MS);
+    exhausted = NULL;
+    EXPECT_INT(range.call.status, ST_OK);
     end();
 }
 
