@@ -94,6 +94,53 @@ TEST(lock, waits_without_a_deadline_and_is_granted_in_order)
     end();
 }
 
+static void expect_recorded_holder(size_t who)
+{
+    scoped_buf key = {0};
+    struct fs_lock_record record = {0};
+    fs_lock_key(fs_lock_number(fs_node_of(r.fs, node)), r.fs->locks->session,
+                &key);
+    fs_lock_record_read(fake_get_bytes(&r.kv, buf_bytes(&key))->value, &record);
+    EXPECT_INT(record.held.count, 1);
+    EXPECT_INT(record.held.locks[0].pid, PID_A + 10 * who);
+    fs_lock_table_fini(&record.held);
+    fs_lock_table_fini(&record.waits);
+}
+
+TEST(lock, a_new_holder_is_recorded_although_another_process_waits)
+{
+    begin();
+    answer(ask(0, F_WRLCK, 0, 9, 0), 0);
+    const uint64_t first = ask(1, F_WRLCK, 0, 9, WAITS);
+    const uint64_t second = ask(2, F_WRLCK, 0, 9, WAITS);
+    uint64_t done = ask(0, F_UNLCK, 0, 9, 0);
+    answer(first, 0);
+    answer(done, 0);
+    rig_pass(&r, 5000);
+    expect_recorded_holder(1);
+    nothing();
+    done = ask(1, F_UNLCK, 0, 9, 0);
+    answer(second, 0);
+    answer(done, 0);
+    answer(ask(2, F_UNLCK, 0, 9, 0), 0);
+    end();
+}
+
+TEST(lock, a_new_holder_is_recorded_although_another_process_polls)
+{
+    begin();
+    answer(ask(0, F_WRLCK, 0, 9, 0), 0);
+    answer(ask(0, F_UNLCK, 0, 9, 0), 0);
+    answer(ask(1, F_WRLCK, 0, 9, 0), 0);
+    for (int i = 0; i < 5; i++) {
+        answer(ask(2, F_WRLCK, 0, 9, 0), EAGAIN);
+        rig_pass(&r, 1000);
+    }
+    expect_recorded_holder(1);
+    answer(ask(1, F_UNLCK, 0, 9, 0), 0);
+    end();
+}
+
 TEST(lock, a_signal_ends_waiting_and_the_place_is_kept)
 {
     begin();
