@@ -40,17 +40,23 @@ static void add_claim(struct claim c, const Etcdserverpb__RangeResponse *r,
     buf_append(&claims, (struct bytes){(const uint8_t *)&c, sizeof c});
 }
 
+/* Ends the process if the request has failed for another reason. */
+static bool is_allowed(const void *response, const char *why)
+{
+    if (response == NULL && session_error().status != ST_DENIED) {
+        ctl_fail(CTL_ERROR, "%s", why);
+    }
+    return response != NULL;
+}
+
 /* Returns NULL if the user may not read those keys. */
 static const Etcdserverpb__RangeResponse *read_keys(struct kv_keys keys)
 {
-    const char *why;
+    const char *why = "";
     const Etcdserverpb__RangeResponse *r =
         RPC_TRY(&why, range, .key = data_of(keys.key),
                 .range_end = data_of(keys.end), .authors = true);
-    if (r == NULL && session_error().status != ST_DENIED) {
-        ctl_fail(CTL_ERROR, "%s", why);
-    }
-    return r;
+    return is_allowed(r, why) ? r : NULL;
 }
 
 static void add_file_locks(void)
@@ -89,13 +95,13 @@ static bool add_queued(int64_t lease)
 {
     char end[24];
     const size_t size = (size_t)snprintf(end, sizeof end, "/%" PRIx64, lease);
-    const char *why;
+    const char *why = "";
     const Etcdserverpb__LeaseTimeToLiveResponse *ttl =
         RPC_TRY(&why, lease_time_to_live, .id = lease, .keys = true);
-    if (ttl == NULL && session_error().status != ST_DENIED) {
-        ctl_fail(CTL_ERROR, "%s", why);
+    if (!is_allowed(ttl, why)) {
+        return false;
     }
-    for (size_t i = 0; ttl != NULL && i < ttl->n_keys; i++) {
+    for (size_t i = 0; i < ttl->n_keys; i++) {
         const struct bytes key = bytes_in(ttl->keys[i]);
         const bool is_claim =
             !kv_is_lock(key) && key.size >= size &&
@@ -110,7 +116,7 @@ static bool add_queued(int64_t lease)
                       r, 0);
         }
     }
-    return ttl != NULL;
+    return true;
 }
 
 static int compare_locks(const struct claim *a, const struct claim *b)
@@ -167,13 +173,16 @@ int ctl_locks(const struct args *a)
     ctl_expect_arguments(a, 0, "locks takes no arguments");
     session_begin(a);
     add_file_locks();
-    const Etcdserverpb__LeaseLeasesResponse *leases = RPC(lease_leases, 0);
-    bool is_complete = true;
-    for (size_t i = 0; i < leases->n_leases; i++) {
+    const char *why = "";
+    const Etcdserverpb__LeaseLeasesResponse *leases =
+        RPC_TRY(&why, lease_leases, 0);
+    bool is_complete = is_allowed(leases, why);
+    for (size_t i = 0; leases != NULL && i < leases->n_leases; i++) {
         is_complete &= add_queued(leases->leases[i]->id);
     }
     if (!is_complete) {
-        ctl_note("leases whose keys this user may not read are left out");
+        ctl_note("this user may not read all leases, so locks and elections "
+                 "may be missing; run the command as root on a member");
     }
     struct claim *all = (struct claim *)claims.data;
     const size_t count = claims.size / sizeof *all;

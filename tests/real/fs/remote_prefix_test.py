@@ -305,6 +305,10 @@ def each_holder_of_a_lock_is_listed_under_its_own_machine(base):
                 tap.wait_until(lambda: listed(mount) == {"far": far, "near": "s1"}, 20, "the list of " + mount)
             expect_equal(claims(), [("/app/far", "flock", "holds", host, pid), ("/app/near", "flock", "holds", "s1", pid),
                                     ("queue", "lock", "holds", host, None), ("queue", "lock", "waits", host, None)])
+            site.add_users()
+            confined = remote.run("--endpoints", site.server.endpoint, *APP, "locks")
+            expect(confined.returncode == 0 and "may be missing" in confined.stderr and "queue" not in confined.stdout, confined)
+            site.run("auth", "disable")
 
 
 @test(limit=120)
