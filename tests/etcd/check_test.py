@@ -90,9 +90,9 @@ def members_compare_themselves_with_the_others() -> None:
         members[1].node.arguments.append("--advertise-client-urls=http://127.0.0.1:%d" % port)
         members[1].start()
         members[1].wait()
+        for other in members[0], members[2]:  # the check uses the member list that the store had at the stop
+            tap.wait_until(lambda: ":%d," % port in ctl(other, "member", "list"), 20, "the others to hear where it is")
         members[0].node.stop()
-        tap.wait_until(lambda: ":%d," % port in ctl(members[2], "member", "list"), 20,
-                       "the others to hear where it is")
         members[0].start()
         if compacted == 0:
             expect(wanted in ends(members[0]), members[0].output())
