@@ -103,7 +103,7 @@ def a_failure_on_another_member_is_a_note(_):
     expect_equal(len(metric_lines(n2, 'keelfs_service_machines{kind="share",name="a"')), 1, "the samples of one series")
 
     tap.note("a member that reports nothing, or is down, keeps its list of services")
-    report(n3, FAILED + " redis,leader,standby site,agent,running")
+    report(n3, FAILED + " redis,leader,standby site,agent,running api,register,running pool,render,running")
     stop_reporting(n2)
     shows(n1, ("nginx", "unreported", "n2"))
     tap.wait_until(lambda: "redis" in raw_report(n1), 30, "the list in n3's record", pause=0.3)
@@ -111,7 +111,8 @@ def a_failure_on_another_member_is_a_note(_):
     shows(n1, ("nginx", "running", "n1"), ("nginx", "unreported", "n2 n3"), ("redis", "unreported", "n3"))
     await_status(n1, ["member_down"])
     contains(n1.run("machine", "remove", "n3", PATIENCE),
-             "  keelfs enable election redis\n  keelfs share nginx\n  keelfs agent add site ")
+             "  keelfs enable election redis\n  keelfs share nginx\n  keelfs agent add site ",
+             "  keelfs enable registration api KEY VALUE\n  keelfs enable rendering pool PREFIX --to FILE --each LINE\n")
 
 
 @test(limit=180)
