@@ -32,6 +32,7 @@ struct earlier {
     struct units related; /* the service, and what starts or stops with it */
     struct saved_file settings;
     struct saved_file output; /* an election's guard, or the rendered file */
+    const char *reload;       /* of the rendered file, or "" */
 };
 
 /* Shows no error, because these calls may have nothing to do. */
@@ -102,6 +103,27 @@ static bool restore_file(const struct saved_file *f)
                     &why) != ST_OK) {
         ctl_warn("%s", why.text);
         return false;
+    }
+    return true;
+}
+
+/* The service may have loaded the rendered file, or have failed on it. */
+static bool restore_output(const struct earlier *e)
+{
+    const char *const words[] = {"timeout", "60",      "/bin/sh",
+                                 "-c",      e->reload, NULL};
+    struct saved_file now = {0};
+    save_file(&now, e->output.path);
+    const bool has_changed =
+        !bytes_equal(buf_bytes(&now.contents), buf_bytes(&e->output.contents));
+    buf_fini(&now.contents);
+    if (!restore_file(&e->output)) {
+        return false;
+    }
+    if (has_changed && e->reload[0] != '\0' &&
+        child_run(&(struct child){.words = words, .input = CHILD_NULL}) != 0) {
+        ctl_warn("--reload also fails with the earlier file: check that the "
+                 "service runs");
     }
     return true;
 }
@@ -197,7 +219,7 @@ static bool restore(struct instance *i, const struct earlier *e)
         e->was_enabled || machine_systemctl("disable", NULL, i->unit);
     is_restored &= machine_systemctl("stop", NULL, i->unit);
     is_restored &= restore_file(&e->settings);
-    is_restored &= restore_file(&e->output);
+    is_restored &= restore_output(e);
     if (e->settings.mode != 0) {
         (void)chmod(e->settings.path, e->settings.mode & 0777);
     }
@@ -298,6 +320,7 @@ int ctl_enable(const struct args *a)
     }
     buf_append(&text, buf_bytes(&e.settings.contents));
     const bool differs = instance_change_settings(&i, a, &text, &settings);
+    e.reload = fields_get(&settings, "RELOAD");
     if (i.service != NULL) {
         save_service(&i, &e);
     } else {

@@ -81,6 +81,15 @@ def a_failed_election_leaves_the_service_as_it_was(_):
 
 
 @in_the_soak
+def a_failed_rendering_reloads_the_earlier_file(_):
+    with cluster(1, share=None) as (m,):
+        m.say("keelfs put /conf/a typo")
+        fails_without_a_trace(m, "keelfs enable rendering pool /conf/ --to /etc/app/conf --each {value} "
+                              "--reload 'systemctl restart app'", "--reload failed.*as it was before")
+        m.runs("local")
+
+
+@in_the_soak
 def a_standby_is_stopped_and_registers_when_it_leads(_):
     with cluster(2, share=None) as (n1, n2):
         prints(n1, "keelfs enable election app.service", "this machine leads")
