@@ -2,6 +2,7 @@
 
 #include <fnmatch.h>
 #include <glob.h>
+#include <mntent.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -75,9 +76,29 @@ static void find_in_use(const struct machine *m, const char *pattern,
     }
 }
 
+/* Without the mount helper, such a line can stop the next boot. */
+static bool name_fstab_mounts(const struct machine *m)
+{
+    char path[PATH_MAX];
+    bool is_found = false;
+    FILE *table = setmntent(path_join(m->root, "etc/fstab", path), "re");
+    if (table == NULL) {
+        return false;
+    }
+    for (const struct mntent *e; (e = getmntent(table)) != NULL;) {
+        if (fnmatch("?(fuse.)keelfs", e->mnt_type, FNM_EXTMATCH) == 0) {
+            ctl_note("/etc/fstab mounts %s: unmount it, and delete that line",
+                     e->mnt_dir);
+            is_found = true;
+        }
+    }
+    (void)endmntent(table);
+    return is_found;
+}
+
 static void refuse_if_in_use(const struct machine *m)
 {
-    bool is_in_use = false;
+    bool is_in_use = name_fstab_mounts(m);
     for (size_t i = 0; i < count_of(obstacles); i++) {
         scoped_buf units = {0};
         if (obstacles[i].remedy != NULL) {
@@ -97,7 +118,7 @@ static void refuse_if_in_use(const struct machine *m)
     }
     if (is_in_use) {
         ctl_fail(CTL_ERROR, "keelfs is still in use, and nothing was removed: "
-                            "run the commands above first");
+                            "take the steps above first");
     }
 }
 

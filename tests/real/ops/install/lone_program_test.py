@@ -109,6 +109,10 @@ def uninstalling_removes_only_what_keelfs_installed_and_lists_the_data(_):
         expect(remedy in m.run("uninstall", status=1), "the refusal of " + name)
         obstacle.unlink()
         expect_equal(files_below(root), before, "the files after a refusal")
+    for kind in "keelfs", "fuse.keelfs":
+        m.write("etc/fstab", "/dev/a / ext4 defaults 0 1\nn1:2379 /conf %s _netdev 0 0\n" % kind)
+        expect("/etc/fstab mounts /conf:" in m.run("uninstall", status=1), "the refusal of a mount at boot")
+    m.write("etc/fstab", "/dev/a /keelfs ext4 defaults 0 1\n#n1:2379 /conf keelfs _netdev 0 0\n")
 
     create("etc/systemd/system/app.service.wants/keelfs-register@app.service",
            "etc/systemd/system.attached/app.service.d/keelfs-leader.conf")
