@@ -10,6 +10,9 @@
 #include "lib/net/loop.h"
 
 #define LEADERS_ROOT "/leaders/"
+/* The program in the author of a candidate's key, if keelfs-leader@ wrote it.
+ * Other programs take locks below LEADERS_ROOT too. */
+#define LEADERS_PROGRAM "keelfs-leader"
 /* The key LOCK + LEADERS_FAILURE + MACHINE holds a machine's last failure. It
  * is not below the lock's name, where any key would count as a candidate. */
 #define LEADERS_FAILURE ".failed@"
@@ -42,6 +45,7 @@ struct leaders_lock {
     const char *standbys[LEADERS_STANDBYS_MAX + 1];
     int64_t standby_count; /* -1 if the member is older than 0.8.0 */
     const char *waiting;   /* the value of its LEADERS_WAITING key, or "" */
+    const char *program;   /* that holds the lock, or "" if unknown */
 };
 /* Reads a lock from a report. Returns false after the last one. */
 bool leaders_get(const struct buf *report, size_t index,

@@ -10,7 +10,7 @@ import re
 import shutil
 import signal
 
-from harness import joined, metrics, rig, tap
+from harness import h2, joined, metrics, rig, tap
 from harness.browser import Browser
 from harness.joined import machines
 from harness.tap import expect, expect_equal, test
@@ -53,6 +53,23 @@ def members(*others):
 
 def metric_lines(member, name):
     return re.findall("^%s.*" % name, metrics.page(member.url, joined.context(member, member)), re.M)
+
+
+def take_locks(member, **programs):
+    """Writes a candidate's key for each lock, with that program as its author (lib/kv/author.h)."""
+    context = joined.context(member, member)
+    context.set_alpn_protocols(["h2"])
+    link = h2.Connection(member.port, preface=False)
+    link.socket = context.wrap_socket(link.socket, server_hostname="127.0.0.1")
+    link.send(h2.PREFACE + h2.frame(h2.SETTINGS, 0, 0))
+    link.unary("/etcdserverpb.Lease/LeaseGrant", b"\x08\xd8\x04\x10\x01")  # 600 s, with the ID 1
+    for n, (name, program) in enumerate(programs.items()):
+        stream, author = 3 + 2 * n, bytes([8, len(program)]) + program
+        put = h2.bytes_field(1, b"/leaders/%s/1" % name.encode()) + b"\x18\x01"  # with that lease
+        link.send(h2.frame(h2.HEADERS, h2.END_HEADERS, stream, h2.fields(h2.PUT, more=[("keelfs-author", author.hex())])) +
+                  h2.frame(h2.DATA, h2.END_STREAM, stream, h2.message(put)))
+        link.answer(stream)
+    link.close()
 
 
 def raw_report(member, machine=None):
@@ -131,7 +148,7 @@ def mount_only_machines_report_but_see_only_themselves(_):
     expect_equal(status(db)["all_services"], [])
     contains(screen(db, 1, "--everywhere"), "cannot see other machines' services")
 
-    n1.run("put", "/leaders/redis/1", "n1", "--lease", n1.run("lease", "grant", "600").split()[1])
+    take_locks(n1, job=b"keelfs", redis=b"keelfs-leader")  # the first is no election
     tap.wait_until(lambda: "elections=redis," in raw_report(n1, web1), 30, "the election", pause=0.3)
     expect("redis" not in raw_report(n1, db), "a confined machine sees an election that it may not read")
 

@@ -328,6 +328,11 @@ def a_member_shows_each_kind_of_failure_on_another_machine(base):
     faults = "cut -d ' ' -f 11 /proc/$(systemctl show -P MainPID keelfs-report)/stat"  # of its children
     eventually(m, "a=$(%s); systemd-run -q true; mount -t tmpfs x /mnt; umount /mnt; sleep 9; [ $a = $(%s) ]" % (faults, faults))
 
+    tap.note("=== a service that takes its own lock lacks no election")
+    say(n1, "systemd-run -q -u scheduler keelfs lock --fence /leaders/scheduler -- sleep infinity")
+    eventually(n1, "keelfs status | grep 'scheduler on n1'")
+    say(n1, "keelfs status && systemctl stop scheduler")
+
     tap.note("=== a service that runs without its election, and a stopped reporter")
     add_service(n1, "one", "ExecStart=sleep infinity")
     say(n1, "keelfs status >/dev/null && systemctl start one")
