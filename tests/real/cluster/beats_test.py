@@ -50,6 +50,16 @@ def a_connection_gets_one_stream_and_only_changes_have_content(base):
             expect_equal(server.stop(), 0, "the stop beside an open stream")
 
 
+@test(limit=60)
+def beats_take_no_stream_that_a_request_needs(base):
+    with contextlib.closing(Server(base, arguments=["--max-concurrent-streams=2"])) as server:
+        server.start()
+        with contextlib.closing(Remote(base, server.endpoint)) as mount:
+            mount.start()
+            with open(mount.root + "/file", "w") as f:
+                f.write("x")
+
+
 @test(limit=120)
 def an_idle_mount_sends_no_request_and_still_learns_of_a_new_member(base):
     with group.Group(base) as g:
