@@ -177,7 +177,7 @@ def a_pulse_is_enough_until_a_renewal_would_change_something(_):
 
 
 @test(limit=120, needs=["openssl"])
-def a_machine_that_sends_pulses_repairs_its_files(_):
+def a_machine_that_sends_pulses_repairs_its_files_or_logs_that_it_cannot(_):
     n1, web = machines("n1", "web")
     n1.init()
     web.join(n1, n1.token("--mount-only"), "--mount-only")
@@ -185,6 +185,24 @@ def a_machine_that_sends_pulses_repairs_its_files(_):
     endpoints = web.read(web.pki + "/endpoints")
     web.write(web.pki + "/endpoints", "https://127.0.0.1:1")
     tap.wait_until(lambda: web.read(web.pki + "/endpoints") == endpoints, 60, "the repair")
+    await_pulses(1, n1)
+    os.unlink(web.pki + "/machine.key")
+    tap.wait_until(lambda: "cannot renew" in web.log(), 30, "the warning about the key")
+
+
+@test(limit=200, needs=["openssl"], soak="it restarts one of three members")
+def a_new_client_url_of_another_member_makes_a_machine_renew(_):
+    *members, web = machines("n1", "n2", "n3", "web")
+    form(*members)
+    enroll(members[0], web)
+    moved, *_, leader = sorted(members, key=lambda m: total(m, "etcd_server_is_leader"))
+    caller = Caller(leader, web)
+    moved.stop()
+    tap.wait_until(lambda: caller.renew() or not caller.pulse(), 30, "a pulse that needs no renewal")
+    url = "https://localhost:%d" % moved.port
+    moved.write("etc/keelfs/member.env", moved.read("etc/keelfs/member.env") + "ETCD_ADVERTISE_CLIENT_URLS=%s\n" % url)
+    moved.start()
+    tap.wait_until(caller.pulse, 20, "must_renew for the new URL", pause=0.3)
 
 
 @test(limit=200, needs=["openssl"], soak="it makes 3,000 calls")
