@@ -19,6 +19,7 @@ static const struct failure {
                 {"share_held_back", "has a change held back", NULL},
                 {"busy_file", "has a file that keeps changing", NULL},
                 {"elected_service_failed", "has failed", NULL},
+                {SERVICE_UNHEALTHY_CODE, "finds its service unhealthy", NULL},
                 {"unit_failed", "does not work", "restart"},
                 {"other", "has a problem", NULL}};
 
@@ -161,14 +162,20 @@ static const char *noun_of(const char *kind)
     return "";
 }
 
-/* elected_services.c warns of most failures of elected services. */
-static bool is_known(const struct overview *o, const struct buf *subject)
+/* elected_services.c warns of most failures of elected services, and each
+ * machine of a share warns of a change that is held back. */
+static bool is_known(const struct overview *o, const struct service_row *row,
+                     const struct buf *subject)
 {
+    scoped_buf held = {0};
     bool is_found = false;
+    buf_printf(&held, " service %s is held back", row->name);
     for (size_t i = 0; i < o->problems_count; i++) {
         const struct problem *p = &o->problems[i];
         is_found |= strcmp(p->code, "elected_service_failed") == 0 &&
                     bytes_starts_with(bytes_of(p->text), buf_bytes(subject));
+        is_found |= strcmp(p->code, row->code) == 0 &&
+                    strstr(p->text, buf_text(&held)) != NULL;
     }
     return is_found;
 }
@@ -186,7 +193,7 @@ void service_groups_diagnose(struct overview *o, enum severity severity,
         const size_t count = service_group_names(o, g, except, &names);
         buf_printf(&subject, "%s%s %s", noun_of(g->row.kind), g->row.name,
                    failure_of(&g->row)->verb);
-        if (count > 0 && !is_known(o, &subject)) {
+        if (count > 0 && !is_known(o, &g->row, &subject)) {
             overview_add_problem(
                 o, severity, SERVICE_FAILED_CODE, "%s on %.2000s\non %s, %s",
                 buf_text(&subject), buf_text(&names),

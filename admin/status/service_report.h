@@ -19,12 +19,14 @@
 /* The field of a member's record that holds its outdated report. */
 #define SERVICE_REPORT_UNITS "units"
 
-#define SERVICE_FAILING    "failing"
+#define SERVICE_FAILING "failing"
 /* A share keeps running on its earlier files, because a change has failed. */
 #define SERVICE_HOLDING "holding"
 /* The row looks like a failure, which has not lasted yet. */
 #define SERVICE_UNCONFIRMED "unconfirmed"
-#define SERVICE_UNREPORTED "unreported"
+#define SERVICE_UNREPORTED  "unreported"
+/* The code of an agent or a registration whose health check fails. */
+#define SERVICE_UNHEALTHY_CODE "unhealthy"
 /* Stands for the rows that are missing. It sorts last, and has no name. */
 #define SERVICE_ROW_OTHERS "~,machine," SERVICE_UNREPORTED
 

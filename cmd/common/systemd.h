@@ -18,7 +18,10 @@
 #define UNIT_LEADING     "Leading"
 #define UNIT_PAUSING     "Pausing after a failure"
 #define UNIT_WORKING     "Working" /* a registration or a rendered file */
-#define UNIT_REDEPLOY    " is missing; deploy it again" /* after a path */
+#define UNIT_UNHEALTHY   "its service is unhealthy" /* after UNIT_FAILING */
+#define UNIT_UNCHECKED                                                         \
+    "its health check has not passed"                /* after UNIT_WAITING */
+#define UNIT_REDEPLOY " is missing; deploy it again" /* after a path */
 
 /* Opening this file tells cmd/status/reporter.c that a status text is new. */
 #define REPORTER_WAKE "/run/keelfs-report/wake"

@@ -62,7 +62,12 @@ static bool hold_back(struct watch *w, struct service_row *rows, size_t count)
         const int64_t since_ms = known_ms != 0 ? known_ms : at_ms;
         fields_set_number(&suspects, row->unit, since_ms);
         const bool is_booting = row->may_pass && !has_booted;
-        if (is_booting || at_ms - since_ms < CONFIRM_MS) {
+        /* An agent has waited for the failure to last. */
+        const bool is_confirmed =
+            at_ms - since_ms >= CONFIRM_MS ||
+            (strcmp(row->kind, "agent") == 0 &&
+             strcmp(row->code, SERVICE_UNHEALTHY_CODE) == 0);
+        if (is_booting || !is_confirmed) {
             row->code = NULL;
             row->state = is_booting ? "starting" : SERVICE_UNCONFIRMED;
             has_held = true;

@@ -2,6 +2,7 @@
 """`keelfs enable`, `disable` and `uninstall` under a real systemd, with the stand-in service of share_site.py. The
 machines need what tests/catalogue/README.md says."""
 
+import json
 import re
 import shlex
 
@@ -107,6 +108,25 @@ def a_standby_is_stopped_and_registers_when_it_leads(_):
         add_unit(n1, "job.timer", "[Timer]\nOnCalendar=yearly\n")
         prints(n1, "systemctl start job.timer && keelfs enable election job", "with --kind job")
         expect("Warning" not in n1.say("keelfs enable election job --kind job 2>&1"), "the remedy does not help")
+
+
+@in_the_soak
+def a_failing_health_check_is_named_and_shown_on_other_machines(_):
+    with cluster(2, share=None) as (n1, n2):
+        fails_without_a_trace(n2, "keelfs enable election app --health 'crul localhost' --timeout 10s", "crul: not found")
+        n2.say(REGISTER + " --health 'test ! -e /run/sick'")
+        n2.say("keelfs agent add app --directory /etc/app --install files && cp -a /etc/app /root/draft && "
+               "echo two >/root/draft/conf && keelfs deploy app /root/draft --wait 1s")
+        n2.say("touch /run/sick")
+        n1.eventually("keelfs status | grep -x 'OK here; the registration of app finds its service unhealthy on n2'")
+        expect_equal(json.loads(n1.must("keelfs status -w json"))["problems"][0]["code"], "service_failed", "the first note")
+        n2.say("keelfs status && rm /run/sick")
+        n1.eventually("keelfs status --everywhere")
+        n2.say("systemctl kill --signal KILL app")
+        n1.eventually("keelfs status | grep 'the agent of app finds its service unhealthy on n2'")
+        n2.refuses("keelfs status", "keelfs deploy app --status")
+        n2.say("systemctl restart app")
+        n1.eventually("keelfs status --everywhere")
 
 
 @in_the_soak
