@@ -30,7 +30,7 @@ def a_lost_file_is_restored_without_the_cluster(base):
         tap.wait_until(lambda: b"0 usable keys" in manager.recv(999), 40, "the failure in the status")
         renderer.send_signal(signal.SIGHUP)
         site.run("put", "/web/a", "1")
-        tap.wait_until(lambda: manager.recv(999) == b"STATUS=", 40, "an empty status")
+        tap.wait_until(lambda: manager.recv(999) == b"STATUS=Working", 40, "the end of the failure")
         site.server.close()
         for spoil in (os.unlink, lambda path: put(path, b"server a 2\n")):
             spoil(site.file)
