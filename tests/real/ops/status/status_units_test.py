@@ -198,7 +198,7 @@ def a_registration_tells_systemd_its_state_but_not_the_output_of_its_check(_):
         tap.AT_END.insert(0, lambda: (process.kill(), process.wait()))
         tap.wait_until(lambda: manager.recv(999) == b"STATUS=Waiting: its health check has not passed", 30, "the wait")
         (root / "well").touch()
-        tap.wait_until(lambda: manager.recv(999) == b"STATUS=", 30, "the end of the wait")
+        tap.wait_until(lambda: manager.recv(999) == b"STATUS=Working", 30, "the end of the wait")
 
 
 if __name__ == "__main__":
