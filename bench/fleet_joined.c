@@ -2,14 +2,20 @@
  * mount --pki-dir` without FUSE: its own TLS connection with beats and pulses,
  * a mirror of all keys, and the threads for renewals and heartbeats.
  *
- *   bench-fleet-joined KEY PKI-DIRECTORY...
+ *   bench-fleet-joined KEY DIAL-US PKI-DIRECTORY...
  *
  * The machines start one after another. Each reads KEY linearizably when it has
  * started, and after each event. When all have read the same value, the program
  * prints it. It runs until it is killed, or a machine is refused as a copy.
+ *
+ * Real machines each have a CPU for their handshakes. Thousands on one core
+ * would spend it all on attempts that they are then too slow to complete. So
+ * once all have started, the process opens one client connection in DIAL-US
+ * microseconds on average, and the other attempts fail as if they were refused.
  */
 
 #include <arpa/inet.h>
+#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/syscall.h>
@@ -25,6 +31,7 @@
 #define REQUEST_MS     5000 /* a mount's default */
 #define START_PAUSE_NS (SECOND_NS / 200)
 #define REREAD_NS      (SECOND_NS / 10)
+#define DIAL_BURST     6
 #define FIRST_SOURCE   0x7f010000U /* 127.1.0.0 */
 #define SOURCES        0x10000U
 
@@ -50,6 +57,22 @@ static struct machine *machines;
 static size_t count, started_count;
 static int64_t newest_revision;
 static size_t newest_count; /* the machines that have read that revision */
+static int64_t dial_ns;
+
+static bool may_dial(void)
+{
+    static int64_t charged_ns;
+    const bool is_renewal = gettid() != getpid();
+    if (is_renewal || started_count < count) {
+        return true;
+    }
+    const int64_t now_ns = loop_now_ns();
+    if (charged_ns - now_ns > DIAL_BURST * dial_ns) {
+        return false;
+    }
+    charged_ns = (charged_ns > now_ns ? charged_ns : now_ns) + dial_ns;
+    return true;
+}
 
 /* Replaces libc's function, to give each connection another source address.
  * Members limit the connections and requests of one address. */
@@ -60,6 +83,10 @@ int connect(int fd, __CONST_SOCKADDR_ARG to, socklen_t size)
     const struct sockaddr_in source = {
         .sin_family = AF_INET,
         .sin_addr.s_addr = htonl(FIRST_SOURCE + serial++ % SOURCES)};
+    if (!may_dial()) {
+        errno = ECONNREFUSED;
+        return -1;
+    }
     if (to.__sockaddr__->sa_family == AF_INET) {
         must(setsockopt(fd, IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, &on,
                         sizeof on) == 0);
@@ -215,18 +242,20 @@ static void start_next(void *arg)
 int main(int argc, char **argv)
 {
     struct fault why;
-    if (argc < 3) {
-        (void)fputs("usage: bench-fleet-joined KEY PKI-DIRECTORY...\n", stderr);
+    if (argc < 4) {
+        (void)fputs("usage: bench-fleet-joined KEY DIAL-US PKI-DIRECTORY...\n",
+                    stderr);
         return 2;
     }
     (void)setvbuf(stdout, NULL, _IOLBF, 0);
     key = bytes_of(argv[1]);
+    dial_ns = 1000 * strtoll(argv[2], NULL, 10);
     all_keys = (struct kv_keys){bytes_of("/"), bytes_of("0")};
-    count = (size_t)argc - 2;
+    count = (size_t)argc - 3;
     machines = xcalloc(count, sizeof *machines);
     /* This sets the start time of the process, so no thread may run yet. */
     for (size_t i = 0; i < count; i++) {
-        machines[i].dir = argv[i + 2];
+        machines[i].dir = argv[i + 3];
         machines[i].endpoints = renewal_prepare(machines[i].dir, false);
     }
     check(loop_new(&(struct loop_options){0}, &loop, &why), &why);

@@ -191,7 +191,7 @@ class EnrollmentPort:
 class Simulated(Keelfs):
     """Machines that have really joined, but run many to a process and without FUSE (fleet_joined.c)."""
 
-    def __init__(self, base: Path, binary: str, simulator: str) -> None:
+    def __init__(self, base: Path, binary: str, simulator: list[str]) -> None:
         super().__init__(base, binary)
         self.simulator = simulator
         self.started: list[Path] = []
@@ -211,12 +211,15 @@ class Simulated(Keelfs):
         each(join, range(3), 3)
 
     def start(self, directories: list[Path]) -> None:
-        value = (self.mount(self.members[0], "n0") / "file").read_bytes()
-        for at in range(0, len(directories), MACHINES_PER_PROCESS):
+        def start_process(at: int) -> Process:
             some = directories[at:at + MACHINES_PER_PROCESS]
-            self.clients.append(self.spawn("websim", self.simulator, "/file", *map(str, some), output=subprocess.PIPE))
-            await_output(self.clients[-1], value)
-            self.started += some
+            process = self.spawn("websim", *self.simulator, *map(str, some), output=subprocess.PIPE)
+            await_output(process, value)
+            return process
+
+        value = (self.mount(self.members[0], "n0") / "file").read_bytes()
+        self.clients += each(start_process, range(0, len(directories), MACHINES_PER_PROCESS), 2)
+        self.started += directories
 
     def read(self, n: int, value: bytes) -> None:
         await_output(self.clients[n], value)
