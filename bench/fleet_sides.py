@@ -66,13 +66,17 @@ class Keelfs:
 
     def command(self, name: str, *words: str) -> str:
         with open(self.base / (name + "-commands.log"), "ab") as log:
-            return subprocess.check_output([self.binary, *words], env=self.environment(name), text=True, stderr=log).strip()
+            return subprocess.check_output([self.binary, *words], env=self.environment(name), text=True, stderr=log,
+                                           start_new_session=True).strip()
 
     def spawn(self, name: str, *words: str, output: int = subprocess.DEVNULL) -> Process:
-        cores = CORES[1:] if name.startswith("web") else CORES[:1]
+        """A member gets its own session. The scheduler would otherwise give their common share to busy machines."""
+        is_member = not name.startswith("web")
+        cores = CORES[:1] if is_member else CORES[1:]
         with open(self.base / (name + ".log"), "ab") as log:
             return subprocess.Popen(["taskset", "-c", ",".join(map(str, cores)), "unshare", "--mount", *words],
-                                    env=self.environment(name), stdout=output, stderr=log, bufsize=0)
+                                    env=self.environment(name), stdout=output, stderr=log, bufsize=0,
+                                    start_new_session=is_member)
 
     def mount(self, process: Process, name: str) -> Path:
         return Path("/proc/%d/root%s/%s/cluster" % (process.pid, self.base, name))
