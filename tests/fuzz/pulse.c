@@ -2,6 +2,7 @@
  * What is accepted must be within its limits, and be read back unchanged. */
 
 #include "admin/enroll/sightings.h"
+#include "admin/status/service_report.h"
 #include "lib/base/time_units.h"
 #include "lib/pki/fields.h"
 #include "lib/pki/token.h"
