@@ -21,8 +21,8 @@ Look up every metric of a member, and every alert rule. The page on monitoring s
 ## Metrics
 
 A member has the metrics of backups, certificates, mounts and the access log only if it uses these features. \
-`keelfs_status_problems` and `keelfs_service_machines` need a cluster that `keelfs init` created, and the durations of requests need \
-`--metrics=extensive`.
+`keelfs_status_problems` and `keelfs_service_machines` need a cluster that `keelfs init` created, \
+and the durations of requests need `--metrics=extensive`.
 
 - In `etcd_server_request_duration_seconds`, the type `Txn` includes read-only transactions. Remote mounts have the \
 types `MountRange` and `MountTxn`.

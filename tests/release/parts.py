@@ -25,8 +25,9 @@ SEPARATE = {"upgrade": ("real compat", "real mixed", "real stored_data"), "kuber
 # These check the manual's time bounds, so their limits are not scaled. parts_test.py keeps the list complete.
 TIMING = ["real " + name for name in (
     "busy_host", "cluster", "crashpoint", "deploy", "failover", "hops", "large", "lease", "links", "lock", "lock_cluster",
-    "maint", "members", "mistakes", "quorum", "remote", "remote_cache", "restart", "space", "stall", "start", "status",
-    "status_faults", "stuck")] + ["etcd clean stop", "etcd rules of 3.6", "etcd slow watchers", "etcd vanished clients"]
+    "maint", "members", "mistakes", "pulse", "quorum", "remote", "remote_cache", "restart", "space", "stall", "start",
+    "status", "status_faults", "stuck")] + [
+    "etcd clean stop", "etcd rules of 3.6", "etcd slow watchers", "etcd vanished clients"]
 # The part "soak" checks no times, so only the programs that would starve others run alone there.
 ALONE = ("real confinement slow clients", "real hostile", "torture")
 # With the same seed, the first program's work is the beginning of the second's.
