@@ -12,12 +12,15 @@
  * would spend it all on attempts that they are then too slow to complete. So
  * once all have started, the process opens one client connection in DIAL-US
  * microseconds on average, and the other attempts fail as if they were refused.
+ * Likewise, all processes with the same $KEELFS_ROOT take turns to renew.
  */
 
 #include <arpa/inet.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/file.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -27,11 +30,13 @@
 #include "lib/base/file.h"
 #include "lib/base/time_units.h"
 #include "lib/pki/files.h"
+#include "lib/pki/request.h"
 
 #define REQUEST_MS     5000 /* a mount's default */
 #define START_PAUSE_NS (SECOND_NS / 200)
 #define REREAD_NS      (SECOND_NS / 10)
 #define DIAL_BURST     6
+#define RENEWALS_MAX   8           /* at the same time */
 #define FIRST_SOURCE   0x7f010000U /* 127.1.0.0 */
 #define SOURCES        0x10000U
 
@@ -93,6 +98,26 @@ int connect(int fd, __CONST_SOCKADDR_ARG to, socklen_t size)
         must(bind(fd, (const struct sockaddr *)&source, sizeof source) == 0);
     }
     return (int)syscall(SYS_connect, fd, to.__sockaddr__, size);
+}
+
+/* The linker's --wrap=pki_ask prescribes these symbols. */
+__typeof__(pki_ask) ask_now __asm__("__real_pki_ask");
+__typeof__(pki_ask) ask_in_turn __asm__("__wrap_pki_ask");
+
+enum status ask_in_turn(const char *address, struct pki_request *q,
+                        struct buf *response, struct fault *reterr)
+{
+    char path[PATH_MAX];
+    if (strcmp(q->operation, "renew") != 0) {
+        return ask_now(address, q, response, reterr);
+    }
+    (void)snprintf(path, sizeof path, "%s/turn-%d", getenv("KEELFS_ROOT"),
+                   gettid() / 2 % RENEWALS_MAX); /* two threads a machine */
+    const int turn = open(path, O_RDONLY | O_CREAT | O_CLOEXEC, 0600);
+    must(turn >= 0 && flock(turn, LOCK_EX) == 0);
+    const enum status st = ask_now(address, q, response, reterr);
+    (void)close(turn);
+    return st;
 }
 
 static void check(enum status st, const struct fault *why)
@@ -242,8 +267,9 @@ static void start_next(void *arg)
 int main(int argc, char **argv)
 {
     struct fault why;
-    if (argc < 4) {
-        (void)fputs("usage: bench-fleet-joined KEY DIAL-US PKI-DIRECTORY...\n",
+    if (argc < 4 || getenv("KEELFS_ROOT") == NULL) {
+        (void)fputs("usage: KEELFS_ROOT=DIR bench-fleet-joined KEY DIAL-US "
+                    "PKI-DIRECTORY...\n",
                     stderr);
         return 2;
     }

@@ -18,6 +18,7 @@ HOSTS = ["127.0.0.11", "127.0.0.12", "127.0.0.13"]
 CORES = sorted(os.sched_getaffinity(0))
 LIMIT = 300  # seconds, for any one wait
 MACHINES_PER_PROCESS = 50  # they share an event loop, whose every iteration visits all of them
+EPHEMERAL_PROCESS = "web-ephemeral"
 Process = subprocess.Popen[bytes]
 
 
@@ -70,13 +71,13 @@ class Keelfs:
                                            start_new_session=True).strip()
 
     def spawn(self, name: str, *words: str, output: int = subprocess.DEVNULL) -> Process:
-        """A member gets its own session. The scheduler would otherwise give their common share to busy machines."""
+        """Members and ephemeral machines get their own sessions, so that the scheduler lets no busy fleet starve them."""
         is_member = not name.startswith("web")
         cores = CORES[:1] if is_member else CORES[1:]
         with open(self.base / (name + ".log"), "ab") as log:
             return subprocess.Popen(["taskset", "-c", ",".join(map(str, cores)), "unshare", "--mount", *words],
                                     env=self.environment(name), stdout=output, stderr=log, bufsize=0,
-                                    start_new_session=is_member)
+                                    start_new_session=is_member or name == EPHEMERAL_PROCESS)
 
     def mount(self, process: Process, name: str) -> Path:
         return Path("/proc/%d/root%s/%s/cluster" % (process.pid, self.base, name))
@@ -214,10 +215,10 @@ class Simulated(Keelfs):
         first = len(self.joined())
         each(join, range(3), 3)
 
-    def start(self, directories: list[Path]) -> None:
+    def start(self, directories: list[Path], name: str = "websim") -> None:
         def start_process(at: int) -> Process:
             some = directories[at:at + MACHINES_PER_PROCESS]
-            process = self.spawn("websim", *self.simulator, *map(str, some), output=subprocess.PIPE)
+            process = self.spawn(name, *self.simulator, *map(str, some), output=subprocess.PIPE)
             await_output(process, value)
             return process
 
