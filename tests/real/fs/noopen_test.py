@@ -641,9 +641,10 @@ def a_current_file_costs_one_request_for_each_name(site):
         return requests(names)
 
     numbers = itertools.count()
-    tap.wait_until(lambda: first_reads() < 2.2, 60, "only LOOKUP and READ for a new file")
+    for_root = 0 if site.kind == "member" else 1  # a remote mount's root needs a GETATTR
+    tap.wait_until(lambda: first_reads() < 2.2 + for_root, 60, "only LOOKUP and READ for a new file")
     site.put("a/b/f", b"v")
-    least = 0 if site.kind == "member" else 3  # only a member leases names
+    least = 0 if site.kind == "member" else 3 + for_root  # only a member leases names
     tap.wait_until(lambda: round(requests(["a/b/f"] * 200)) == least, 60, "%d requests for a repeated read" % least)
 
 
