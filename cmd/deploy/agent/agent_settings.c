@@ -13,6 +13,7 @@
 #include "lib/base/comma_list.h"
 #include "lib/base/json.h"
 #include "lib/base/text.h"
+#include "lib/pki/fields.h"
 
 /* This limit is well below PATH_MAX, because the agent appends names to these
  * paths. */
@@ -42,7 +43,7 @@ const char *agent_settings_path(const char *service, const char *suffix,
     return path_join(m.etc, name, ret);
 }
 
-void agent_settings_write(const struct args *a, const char *units,
+void agent_settings_write(const struct args *a, const struct buf *chosen,
                           struct buf *to)
 {
     buf_printf(to,
@@ -51,9 +52,8 @@ void agent_settings_write(const struct args *a, const char *units,
                a->words[0], a->words[0]);
     for (size_t i = 0; i < count_of(keys); i++) {
         const struct flag_setting *s = flags_setting(&a->flags, keys[i].name);
-        const bool is_found =
-            strcmp(keys[i].name, "units") == 0 && units[0] != '\0';
-        if (!is_found && !args_given(a, keys[i].name)) {
+        const char *choice = fields_get(chosen, keys[i].name);
+        if (choice[0] == '\0' && !args_given(a, keys[i].name)) {
             continue;
         }
         /* Quote each value as a JSON string, which is also valid YAML. */
@@ -64,26 +64,25 @@ void agent_settings_write(const struct args *a, const char *units,
         }
         if (keys[i].kind != FLAG_LIST) {
             buf_append_byte(to, ' ');
-            json_put_text(to, bytes_of(is_found ? units : s->value));
+            json_put_text(to, bytes_of(choice[0] != '\0' ? choice : s->value));
         }
         buf_append_byte(to, '\n');
     }
 }
 
-void agent_settings_list_dropped(const char *path, const char *draft,
-                                 struct buf *to)
+void agent_settings_list_dropped(const char *path, const struct args *a,
+                                 const struct buf *chosen, struct buf *to)
 {
-    struct flags old, next;
+    struct flags old;
     struct fault why;
     flags_init(&old, keys, count_of(keys));
-    flags_init(&next, keys, count_of(keys));
-    const bool exists = flags_read_file(&old, path, &why) == ST_OK &&
-                        flags_read_file(&next, draft, &why) == ST_OK;
+    const bool exists = flags_read_file(&old, path, &why) == ST_OK;
     for (size_t i = 0; exists && i < count_of(keys); i++) {
         const char *name = keys[i].name;
         const struct flag_setting *s = flags_setting(&old, name);
-        const struct flag_setting *new = flags_setting(&next, name);
-        if (keys[i].kind != FLAG_LIST && !flags_given(&next, name) &&
+        const struct flag_setting *new = flags_setting(&a->flags, name);
+        if (keys[i].kind != FLAG_LIST && !args_given(a, name) &&
+            !fields_has(chosen, name, s->value) &&
             strcmp(s->value, keys[i].normal) != 0) {
             buf_printf(to, " --%s '%s'", name, s->value);
         }
@@ -99,7 +98,6 @@ void agent_settings_list_dropped(const char *path, const char *draft,
         }
     }
     flags_fini(&old);
-    flags_fini(&next);
 }
 
 /* --- checking that the configured paths are safe --- */
@@ -317,6 +315,7 @@ enum status agent_settings_read(const char *path, const char *service,
         .timeout_ms = flags_duration_ns(&f, "timeout") / 1000000,
         .grace_ms = flags_duration_ns(&f, "grace") / 1000000,
         .interval_ms = flags_duration_ns(&f, "interval") / 1000000,
+        .keeps_testing = flags_given(&f, "interval"),
         .reports = flags_bool(&f, "report"),
         .installs_files = strcmp(flags_text(&f, "install"), "files") == 0};
     if (st == ST_OK && !ret->installs_files &&

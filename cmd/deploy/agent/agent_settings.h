@@ -21,6 +21,7 @@ struct agent_settings {
     int64_t timeout_ms;  /* time limit for each command */
     int64_t grace_ms;    /* how long `health` may fail after a reload */
     int64_t interval_ms; /* between health tests outside deployments */
+    bool keeps_testing;  /* those tests run: the file names an interval */
     bool reports, installs_files;
     struct arena arena;
 };
@@ -38,12 +39,13 @@ enum status agent_settings_read(const char *path, const char *service,
 enum status agent_settings_check_others(const struct agent_settings *s,
                                         const char *service,
                                         struct fault *reterr) MUST_USE;
-/* Appends the flags for the settings that the file has and `draft` lacks. */
-void agent_settings_list_dropped(const char *path, const char *draft,
-                                 struct buf *to);
-/* Appends a settings file with the flags that `keelfs agent add` was given, and
- * with the units that it has found, which may be "". */
-void agent_settings_write(const struct args *a, const char *units,
+/* The next two take the flags of `keelfs agent add`, and as fields the settings
+ * that it has chosen itself. This one appends the flags for the settings that
+ * only the file has. */
+void agent_settings_list_dropped(const char *path, const struct args *a,
+                                 const struct buf *chosen, struct buf *to);
+/* Appends the text of a settings file. */
+void agent_settings_write(const struct args *a, const struct buf *chosen,
                           struct buf *to);
 
 #endif

@@ -7,6 +7,7 @@ import pathlib
 import shutil
 import socket
 import subprocess
+import time
 
 from harness import joined, rig, tap
 from harness.deployed import PATIENT, Site
@@ -48,6 +49,23 @@ def health_is_tested_after_a_deployment_and_only_a_change_is_written(base):
         expect_no_write()
         (a.directory / "fail-health").unlink()
         tap.wait_until(lambda: "unhealthy" not in s.get("machines/a"), 60, "the report of the recovery", pause=0.1)
+
+
+@test(limit=120, soak="waits for tests that must not come")
+def without_an_interval_the_tests_end_with_the_deployment(base):
+    with Site(base) as s:
+        a, = s.start("a", install="files", commands=("health",))
+        s.deploy("one")
+        a.stop()
+        count = len(a.events("health"))
+        a.start()
+        time.sleep(7)
+        expect_equal(len(a.events("health")), count, "the tests after a start")
+        s.deploy("two")
+        time.sleep(2)
+        count = len(a.events("health"))
+        time.sleep(7)
+        expect_equal(len(a.events("health")), count, "the tests after a deployment")
 
 
 @test(limit=60)

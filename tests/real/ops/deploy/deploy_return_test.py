@@ -2,6 +2,7 @@
 """Going back, permissions and warnings of an agent with `install: files` (docs/guides/DEPLOY.md)."""
 
 import os
+import pathlib
 import shutil
 import signal
 import subprocess
@@ -138,6 +139,24 @@ def agent_add_names_dropped_settings_and_useless_patterns(base):
         expect("Warning" not in said, said)
         said = add("--reload=false", "--keep=/b/*.key", "--keep=c/", "--keep=./x", "--keep", base + "/app/y")
         expect(said.endswith(": --check 'true' --keep 'a'\n") and said.count("cannot match") == 2, said)
+        add("--interval=1m")
+        expect(add().endswith(": --interval '1m'\n"), "a dropped interval is not named")
+
+
+@test(limit=60)
+def agent_add_sets_an_interval_only_for_a_new_agent(base):
+    with Site(base) as s:
+        def add(*flags):
+            subprocess.run([rig.keelfs(), "agent", "add", "app", "--endpoints", s.endpoints, "--directory", base + "/app",
+                            "--health=true", *flags], env={**os.environ, "KEELFS_ROOT": base}, check=True, capture_output=True)
+            return settings.read_text()
+        settings, interval = pathlib.Path(base, "etc/keelfs/agent/app.yaml"), 'interval: "5s"\n'
+        new = add()
+        old = new.replace(interval, "")  # as 0.10.0 writes it
+        expect(new != old and add() == new, new)
+        settings.write_text(old)
+        expect_equal(add(), old, "the settings of an existing agent")
+        expect_equal(add("--interval=5s"), new, "the settings after a request")
 
 
 if __name__ == "__main__":
