@@ -10,8 +10,9 @@
 #include "lib/net/loop.h"
 
 #define LEADERS_ROOT "/leaders/"
-/* The program in the author of a candidate's key, if keelfs-leader@ wrote it.
- * Other programs take locks below LEADERS_ROOT too. */
+/* The program in the author of a candidate's key, if keelfs-leader@ wrote it
+ * for the service of that name. Other programs take locks below LEADERS_ROOT
+ * too. */
 #define LEADERS_PROGRAM "keelfs-leader"
 /* The key LOCK + LEADERS_FAILURE + MACHINE holds a machine's last failure. It
  * is not below the lock's name, where any key would count as a candidate. */

@@ -111,6 +111,15 @@ def a_standby_is_stopped_and_registers_when_it_leads(_):
 
 
 @in_the_soak
+def a_lock_with_the_name_of_another_service_is_no_missing_election(_):
+    with cluster(1, share=None) as (m,):
+        add_unit(m, "address.service", "[Service]\nExecStart=sleep 1d\n")
+        m.say("keelfs enable election address --lock /leaders/app")
+        m.eventually("keelfs status | grep '^Leaders: *app on'")
+        expect("election_missing" not in m.warnings(), "app is taken for the elected service")
+
+
+@in_the_soak
 def a_failing_health_check_is_named_and_shown_on_other_machines(_):
     with cluster(2, share=None) as (n1, n2):
         fails_without_a_trace(n2, "keelfs enable election app --health 'crul localhost' --timeout 10s", "crul: not found")
