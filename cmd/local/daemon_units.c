@@ -57,15 +57,22 @@ bool daemons_read(struct arena *arena, const char *names, struct units *ret)
     return !has_group || units_read(arena, &real, ret);
 }
 
+/* A service can be elected under any of its names. */
 static bool election_has(const char *root, const struct buf *unit,
                          const char *folder, const char *file)
 {
-    const char *id = fields_get(unit, "Id");
-    const char *suffix = strrchr(id, '.');
-    scoped_buf path = {0};
-    buf_printf(&path, "run/%s/%.*s%s", folder,
-               suffix != NULL ? (int)(suffix - id) : 0, id, file);
-    return suffix != NULL && file_exists(root, buf_text(&path));
+    scoped_buf names = {0};
+    bool is_found = false;
+    daemons_add(&names, unit);
+    names_split(fields_get(unit, "Names"), &names);
+    registry_each (name, &names) {
+        const char *suffix = strrchr(name, '.');
+        scoped_buf path = {0};
+        buf_printf(&path, "run/%s/%.*s%s", folder,
+                   suffix != NULL ? (int)(suffix - name) : 0, name, file);
+        is_found |= suffix != NULL && file_exists(root, buf_text(&path));
+    }
+    return is_found;
 }
 
 /* These two files keep an elected service from starting. */

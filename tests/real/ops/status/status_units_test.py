@@ -86,6 +86,7 @@ TABLE = [
     ("share@script", SHARING, {"ExecStart": "{ path=sh ; argv[]=sh -c a\n\nType=oneshot\n ; ignore_errors=no }", **CRASHED},
      "failing", "shared_service_failed"),
     ("share@elected", SHARING, {**CRASHED, "ReloadResult": "exit-code"}, "standby", None),
+    ("share@alias", SHARING, {**CRASHED, "Id": "real.service", "Names": "real.service alias.service"}, "standby", None),
     ("share@crashed", SHARING, CRASHED, "failing", "shared_service_failed"),
     ("share@java", SHARING, {**CRASHED, "ExecMainStatus": 143}, "idle", None),
     ("share@resigned", SHARING, {**FAILED_IN_STOP, "Type": "notify", **STARTED}, "failing", "shared_service_failed"),
@@ -126,7 +127,7 @@ def started_machine():
 def each_unit_is_listed_and_only_faults_are_warnings(_):
     m, root = started_machine()
     wants = root / "etc/systemd/system/multi-user.target.wants"
-    for folder in wants, "units", "run/systemd/system", "run/keelfs-leader/elected/standby":
+    for folder in wants, "units", "run/systemd/system", "run/keelfs-leader/elected/standby", "run/keelfs-standby/alias":
         (root / folder).mkdir(parents=True)
     for program, text in ("systemctl", SYSTEMCTL), ("journalctl", JOURNALCTL):
         (root / program).write_text(text)
