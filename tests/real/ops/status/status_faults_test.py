@@ -344,6 +344,15 @@ def all_ports_closed(c):
     c.net.heal()
 
 
+def all_status_ports_closed(c):
+    for m in c.members:
+        c.net.filter(m.number, ["tcp dport 2381 reject with tcp reset"])
+    c.n1.stop()
+    c.expect(2, r"(?s)^(?!.*\.[23]:2381 is down).*\.1:2381 is down.*cannot connect to 10.77.0.3:2381")
+    c.net.heal()
+    c.n1.start()
+
+
 # --- Healthy clusters
 
 def elections(c):
@@ -496,6 +505,7 @@ TABLE = [
     (no_space, ALL, ""),
     (closed_client_port, ALL, "etcd"),
     (all_ports_closed, KEELFS, ""),
+    (all_status_ports_closed, "init", ""),
     (elections, ALL, ""),
     (a_reload, KEELFS, ""),
     (a_monitor_behind_a_slow_link, "plain etcd", ""),
