@@ -99,6 +99,12 @@ static bool name_fstab_mounts(const struct machine *m)
 static void refuse_if_in_use(const struct machine *m)
 {
     bool is_in_use = name_fstab_mounts(m);
+    /* Without systemd, nothing tells whether a server runs, or starts at boot.
+     */
+    if (!m->has_systemd && (m->is_member || m->is_mount)) {
+        ctl_note("this machine belongs to a cluster: keelfs leave");
+        is_in_use = true;
+    }
     for (size_t i = 0; i < count_of(obstacles); i++) {
         scoped_buf units = {0};
         if (obstacles[i].remedy != NULL) {

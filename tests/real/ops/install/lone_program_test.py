@@ -131,6 +131,18 @@ def uninstalling_removes_only_what_keelfs_installed_and_lists_the_data(_):
     expect(all(path.exists() for path in kept) and not (root / "opt/bin/keelfs").exists(), "the change to the packages")
 
 
+@test()
+def uninstalling_without_systemd_refuses_a_member(_):
+    m, root = machine_with_systemd()
+    m.set_up("init", "--address", "127.0.0.1", "--mount=", "--no-start")
+    (root / "run/systemd/system").rmdir()
+    before = files_below(root)
+    expect("keelfs leave" in m.run("uninstall", status=1), "the refusal lacks its remedy")
+    expect_equal(files_below(root), before, "the files after the refusal")
+    m.run("leave", "--force")
+    expect("Removed" in m.run("uninstall"), "the remedy does not help")
+
+
 def unpack_archive(m):
     """Makes the machine run the program from a tree like the release archive's."""
     sys.path.insert(0, str(SOURCE / "packaging"))
