@@ -15,8 +15,5 @@ void status_collect(const struct args *a, struct overview *ret);
 bool status_glance(struct overview *ret);
 /* For `keelfs join`: see elections_check_missing(). */
 void status_warn_of_elections(const struct machine *m);
-/* Returns the state of the machine whose ID begins the line. */
-enum machine_state status_of_machine(const struct overview *o,
-                                     const char *line);
 
 #endif
