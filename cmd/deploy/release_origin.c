@@ -1,6 +1,5 @@
 #include "cmd/deploy/release_origin.h"
 
-#include <fcntl.h>
 #include <fnmatch.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -119,20 +118,14 @@ static void read_commit(const char *source, struct buf *to)
         "git", "-C", real, "log", "-1", "--no-show-signature", "--format=%h %s",
         NULL};
     struct stat s;
-    int ends[2];
     if (realpath(source, real) == NULL || tree_is_on_keelfs(real, mount) ||
-        stat(real, &s) != 0 || pipe2(ends, O_CLOEXEC) != 0) {
+        stat(real, &s) != 0) {
         return;
     }
     if (!S_ISDIR(s.st_mode)) {
         strrchr(real, '/')[1] = '\0';
     }
-    const pid_t pid = child_start(&(struct child){
-        .words = words, .output = ends[1], .error = CHILD_NULL});
-    (void)close(ends[1]);
-    (void)file_read_rest(ends[0], to, PIPE_BUF);
-    (void)close(ends[0]);
-    if (child_wait(pid) != 0) {
+    if (!child_capture(words, to)) {
         buf_clear(to);
     }
 }

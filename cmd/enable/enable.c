@@ -12,6 +12,7 @@
 #include "cmd/ctl/message.h"
 #include "cmd/enable/commands.h"
 #include "cmd/enable/readiness.h"
+#include "cmd/local/daemon_units.h"
 #include "cmd/local/install.h"
 #include "cmd/local/service_search.h"
 #include "lib/base/safe_path.h"
@@ -178,12 +179,7 @@ static void save_service(struct instance *i, struct earlier *e)
         refuse_service(i);
     }
     for (size_t r = 0; r < count_of(relations); r++) {
-        char *rest = arena_text(&i->arena,
-                                bytes_of(fields_get(e->service, relations[r])));
-        while (rest != NULL && rest[0] != '\0') {
-            buf_puts(&names, strsep(&rest, " "));
-            buf_append_byte(&names, 0);
-        }
+        names_split(fields_get(e->service, relations[r]), &names);
     }
     if (!units_read(&i->arena, &names, &e->related)) {
         ctl_fail(CTL_ERROR, "cannot ask systemd about %s", i->service);

@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <fnmatch.h>
+#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -221,6 +222,16 @@ bool unit_is_group(const struct buf *unit)
     const bool runs_nothing = strstr(command, "/true ; argv") != NULL ||
                               strstr(command, "path=true ") != NULL;
     return runs_nothing && !fields_has(unit, "ConsistsOf", "");
+}
+
+bool unit_runs_other_program(const struct buf *unit, const char *program)
+{
+    scoped_buf link = {0};
+    struct stat running, wanted;
+    buf_printf(&link, "/proc/%s/exe", fields_get(unit, "MainPID"));
+    return fields_has(unit, "SubState", "running") &&
+           stat(buf_text(&link), &running) == 0 &&
+           stat(program, &wanted) == 0 && running.st_ino != wanted.st_ino;
 }
 
 /* Each file is a field such as "EnvironmentFiles=/a (ignore_errors=no)". */
