@@ -66,7 +66,7 @@ static void open_file(fuse_req_t req, const struct fs_vnode *v,
         !fs_users_may_list(&who, buf_bytes(&fs->prefix))) {
         (void)fs_send_err(req, EACCES); /* it names files */
     } else if (v->kind == FS_V_LOCKS &&
-               (!fs_sees_all(&who) || fs->options.original != fs->kv)) {
+               (!fs_sees_all(&who) || fs_is_remote(fs))) {
         struct fs_call *c = fs_call_begin(fs, req, FS_CALL_READS);
         if (c != NULL) {
             c->file = *file;

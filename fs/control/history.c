@@ -129,8 +129,7 @@ static void lookup_revision(fuse_req_t req, struct fs *fs, const char *name)
 {
     int64_t revision = 0, time_ns = 0;
     const enum status st = revision_of(fs, name, &revision, &time_ns);
-    const bool needs_server =
-        st == ST_UNSUPPORTED && fs->options.original != fs->kv;
+    const bool needs_server = st == ST_UNSUPPORTED && fs_is_remote(fs);
     if (st != ST_OK && !needs_server) {
         (void)fs_send_err(req, errno_of(st));
         return;

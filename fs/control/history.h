@@ -32,7 +32,7 @@ void fs_log_lookup_top(fuse_req_t req, const char *suffix);
  * contents of revisions. */
 static inline double fs_past_cache_s(const struct fs *fs)
 {
-    return fs->options.original == fs->kv ? FS_CACHE_S : 0;
+    return !fs_is_remote(fs) ? FS_CACHE_S : 0;
 }
 
 /* Lists a directory of at/ or log/ (history_files.c). at/ itself and the

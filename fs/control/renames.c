@@ -317,7 +317,7 @@ static void counted(struct fs_request *request, enum status st)
 static bool has_reached(struct fs_renames *r, int64_t now)
 {
     const struct fs *fs = r->fs;
-    if (fs->options.original == fs->kv) {
+    if (!fs_is_remote(fs)) {
         return kv_watched(fs->kv, &r->watch) >= now;
     }
     /* The mount's main watch may prove that no key has changed after revision

@@ -114,7 +114,7 @@ void fs_shared_fetch(struct fs_call *c, fs_step *next, fs_step *again)
 {
     const struct fs_node *n = c->node;
     if (c->range.spec.keys_only || n->size < SHARED_MIN ||
-        n->state != FS_NODE_STORED || c->fs->options.original == c->fs->kv) {
+        n->state != FS_NODE_STORED || !fs_is_remote(c->fs)) {
         fs_call_ask_or_fail(c, next);
         return;
     }

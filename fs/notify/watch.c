@@ -190,7 +190,7 @@ void fs_feed_resume(struct fs *fs)
     }
     const struct kv_status status = fs_status(fs);
     const int64_t after = feed->revision;
-    const bool is_member = fs->options.original == fs->kv;
+    const bool is_member = !fs_is_remote(fs);
     feed->is_deferred = !is_member && status.header.revision == 0;
     if (is_member && after + 1 >= status.compact_revision) {
         begin(feed, after + 1);

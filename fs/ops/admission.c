@@ -157,11 +157,6 @@ static void ask_quota(struct fs_call *c, bool serializable)
     fs_call_ask(c, quota_received);
 }
 
-static bool is_remote(const struct fs *fs)
-{
-    return fs->options.original != fs->kv;
-}
-
 /* --- opens --- */
 
 static void right_probed(struct fs_call *c)
@@ -188,8 +183,8 @@ bool fs_admits_open(struct fs_call *c, const struct kv_item *item,
         return refuse(c, ST_NO_SPACE);
     }
     if (item == NULL && c->admission.passed < FS_ADMITTED_QUOTA &&
-        (is_remote(fs) ? f.is_known && f.quota_left < key.key.size
-                       : s.quotas == KV_QUOTAS_SOME)) {
+        (fs_is_remote(fs) ? f.is_known && f.quota_left < key.key.size
+                          : s.quotas == KV_QUOTAS_SOME)) {
         fs_call_set_continuation(c, again);
         ask_quota(c, true);
         return false;
@@ -228,7 +223,7 @@ static bool doubts_quota(const struct fs_call *c, const struct kv_status *s,
         (h->node->state == FS_NODE_NEW ? fs_node_key(h->node).size : 0);
     const bool was_allowed = end <= h->quota_size;
     if (f->is_known ? growth > f->quota_left
-                    : !is_remote(c->fs) && s->quotas == KV_QUOTAS_SOME) {
+                    : !fs_is_remote(c->fs) && s->quotas == KV_QUOTAS_SOME) {
         return !was_allowed || h->writing == NULL;
     }
     /* A serializable open does not renew the forecast. */

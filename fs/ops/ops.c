@@ -34,7 +34,7 @@ static void init(void *userdata, struct fuse_conn_info *conn)
      * of one publication. The kernel's default is 12 requests. */
     conn->max_background = 1024;
     /* A remote mount of a prefix is sent lock records once it needs them. */
-    if (fs->options.original == fs->kv ||
+    if (!fs_is_remote(fs) ||
         bytes_equal(buf_bytes(&fs->prefix), bytes_of("/"))) {
         fs_locks_begin(fs);
     }
