@@ -33,8 +33,7 @@ double fs_kept_attr_s(struct fs *fs, struct fs_node *n)
 
 void fs_kept_attr_end(struct fs *fs, struct fs_node *n)
 {
-    if (n->attr_cached != FS_ATTR_UNCACHED &&
-        !fs_node_is_uncached_root(fs, n)) {
+    if (n->attr_cached != FS_ATTR_UNCACHED) {
         const bool unknown = fuse_lowlevel_notify_inval_inode(
                                  fs->session, n->id, -1, 0) == -ENOENT;
         n->attr_cached = unknown ? FS_ATTR_OUTDATED : FS_ATTR_UNCACHED;

@@ -290,11 +290,6 @@ void fs_node_end(struct fs *fs, struct fs_node *n, enum fs_node_state state);
 void fs_node_rewrite(struct fs_node *n, uint64_t size);
 /* Makes the kernel ask for its attributes again. NULL is fine. */
 void fs_node_invalidate(struct fs *fs, const struct fs_node *n);
-/* The root gets no LOOKUP, and a remote mount may learn of its change only
- * while it serves a GETATTR. An invalidation would make the kernel discard that
- * reply and check the old mode. So such a root is neither cached nor
- * invalidated. */
-bool fs_node_is_uncached_root(const struct fs *fs, const struct fs_node *n);
 /* Ends it as lost, so that the kernel walks its path again at the next use. */
 void fs_node_lose(struct fs *fs, struct fs_node *n);
 /* On a noopen mount: whether the kernel knows the file with another value. */

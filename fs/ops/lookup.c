@@ -245,6 +245,17 @@ static void look_up(struct fs_call *c)
     }
 }
 
+/* A remote mount may serve the look-up under a range lease on the name alone,
+ * while the kernel has the directory's old times. So the directory is read
+ * first, which delivers the events that invalidate them (fs-O8). */
+static void confirm_times_and_look_up(struct fs_call *c)
+{
+    const struct fs_target *t = &c->target;
+    *fs_call_range(c) =
+        fs_op_group(buf_bytes(&t->below), buf_bytes(&t->end)).range;
+    fs_call_ask_or_fail(c, look_up);
+}
+
 /* Whether the kernel may have an inode under the name: its holder, or one that
  * a replay has yet to take away. */
 static bool may_be_cached(const struct fs *fs, const struct fs_target *t,
@@ -300,5 +311,10 @@ void fs_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
     if (fs->options.consistency == FS_LINEARIZABLE) {
         fs_intent_begin(c);
     }
-    look_up(c);
+    if (fs_is_linearizable_no_open(&fs->options) && fs_is_remote(fs) &&
+        !fs->plain && had != NULL && had->directory) {
+        confirm_times_and_look_up(c);
+    } else {
+        look_up(c);
+    }
 }

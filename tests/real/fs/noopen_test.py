@@ -12,6 +12,7 @@ import shutil
 import signal
 import stat
 import subprocess
+import sys
 import time
 
 from harness import cached, calls, cluster, handover, metrics, remote, rig, served, tap, waits
@@ -19,13 +20,16 @@ from harness.inotify import Watcher
 from harness.remote import Remote, Server
 from harness.tap import expect, expect_equal, test
 
+sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../../bench"))
+from relay import Relay  # noqa: E402
+
 NOBODY = 65534
 
 
 class Site(contextlib.ExitStack):
     """A member with an ordinary mount `w`, and a noopen mount `r` of the member or of `keelfs mount`."""
 
-    def __init__(self, base, kind, options="", consistency="serializable"):
+    def __init__(self, base, kind, options="", consistency="serializable", round_trip_s=0):
         super().__init__()
         rig.need_root("noopen")
         os.chmod(base, 0o755)
@@ -46,7 +50,10 @@ class Site(contextlib.ExitStack):
         self.server.start()
         if kind == "remote":
             options += ",consistency=linearizable" * is_linearizable
-            self.daemon = Remote(self.server.base, self.server.endpoint, "r",
+            way = self.server
+            if round_trip_s:
+                way = self.enter_context(contextlib.closing(Relay(self.server.port, round_trip_s)))
+            self.daemon = Remote(self.server.base, way.endpoint, "r",
                                  "rw,noopen,%s,%s" % (rig.PATIENT, options))  # mount(8) passes rw
             self.callback(self.daemon.close)
             self.daemon.start()
@@ -641,10 +648,9 @@ def a_current_file_costs_one_request_for_each_name(site):
         return requests(names)
 
     numbers = itertools.count()
-    for_root = 0 if site.kind == "member" else 1  # a remote mount's root needs a GETATTR
-    tap.wait_until(lambda: first_reads() < 2.2 + for_root, 60, "only LOOKUP and READ for a new file")
+    tap.wait_until(lambda: first_reads() < 2.2, 60, "only LOOKUP and READ for a new file")
     site.put("a/b/f", b"v")
-    least = 0 if site.kind == "member" else 3 + for_root  # only a member leases names
+    least = 0 if site.kind == "member" else 3  # only a member leases names
     tap.wait_until(lambda: round(requests(["a/b/f"] * 200)) == least, 60, "%d requests for a repeated read" % least)
 
 
@@ -690,6 +696,42 @@ def a_linearizable_mount_shows_each_change_at_once(site):
         for path in paths.split():
             expect_equal(describe(r + path), describe(w + path), "%s after %s%s" % (path, change.__name__, arguments))
         site.settle()  # R3: before Linux 6.14, a replay can bring back a directory's old name
+
+
+@test(limit=120)
+def a_lease_on_a_name_hides_no_change_of_the_times(base):
+    """In a busy tree, a remote mount leases only a directory's name. A write in that directory does not wait."""
+    with Site(base, "remote", consistency="linearizable", round_trip_s=0.006) as site:
+        site.put("d/busy/f", b"")
+        for n in range(8):
+            calls.put(site.w + "/d/busy/f", b"%d" % n)
+            until = time.monotonic() + 0.2
+            while time.monotonic() < until:
+                os.stat(site.r + "/d")
+            os.mkdir("%s/d/%d" % (site.w, n))
+            expect_equal(os.stat(site.r + "/d").st_mtime_ns, os.stat(site.w + "/d").st_mtime_ns, "the mtime")
+
+
+@test(limit=120)
+def a_directory_that_gets_no_lookup_has_its_current_permissions(base):
+    """Such are the root and a working directory. The relay makes each event arrive during the next call."""
+    def read(directory):
+        os.close(os.open("f", os.O_RDONLY, dir_fd=directory))
+
+    def open_listing(directory):
+        os.close(os.open(".", os.O_RDONLY | os.O_DIRECTORY, dir_fd=directory))
+
+    with Site(base, "remote", consistency="linearizable", round_trip_s=0.01) as site:
+        for name in ("", "d/"):
+            site.put(name + "f", b"v")
+            inside = os.open(site.r + "/" + name, os.O_PATH)
+            site.callback(os.close, inside)
+            for call, closed in ((read, 0o700), (open_listing, 0o700), (open_listing, 0o711)):
+                for mode, outcome in ((closed, "EACCES"), (0o755, "ok")):
+                    site.settle()
+                    os.fstat(inside)  # the kernel caches what it may
+                    os.chmod(site.w + "/" + name, mode)
+                    expect_equal(as_nobody(call, inside), outcome, "%s in /%s with mode %o" % (call.__name__, name, mode))
 
 
 @test(limit=120)
