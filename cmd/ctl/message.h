@@ -48,6 +48,9 @@ void ctl_expect_arguments(const struct args *a, size_t count,
 void ctl_warn(const char *format, ...) __attribute__((format(printf, 1, 2)));
 /* Prints a line to standard error. */
 void ctl_note(const char *format, ...) __attribute__((format(printf, 1, 2)));
+/* Ends the process unless the user answers yes. `for_scripts` names the
+ * arguments that avoid the question. */
+void ctl_confirm(const char *question, const char *for_scripts);
 
 /* Warns of each of the flags, separated by commas, that the command line has
  * together with the flag `cause`. */

@@ -1,8 +1,6 @@
 #include "cmd/history/undo_question.h"
 
 #include <inttypes.h>
-#include <stdio.h>
-#include <strings.h>
 
 #include "cmd/ctl/message.h"
 #include "cmd/history/changeset_text.h"
@@ -123,23 +121,15 @@ static size_t show_changes(const struct undo_plan *u)
 void undo_ask(const struct undo_plan *u)
 {
     struct change_numbers undone;
-    char answer[16] = "";
+    scoped_buf question = {0};
     const size_t users = show_changes(u);
     show_files(u);
     if (u->count > 1) {
-        (void)fprintf(stderr, "Undo these %zu changes by %zu %s? [y/N] ",
-                      u->count, users, plural(users, "user", "users"));
+        buf_printf(&question, "Undo these %zu changes by %zu %s?", u->count,
+                   users, plural(users, "user", "users"));
     } else {
-        (void)fprintf(stderr, "%s it? [y/N] ",
-                      changeset_is_undo(u->sets[0], &undone) ? "Redo" : "Undo");
+        buf_printf(&question, "%s it?",
+                   changeset_is_undo(u->sets[0], &undone) ? "Redo" : "Undo");
     }
-    if (fgets(answer, sizeof answer, stdin) == NULL) {
-        (void)fputc('\n', stderr);
-        ctl_fail(CTL_ERROR, "nothing was changed, because there was no answer: "
-                            "in a script, give the change's number and --yes");
-    }
-    answer[strcspn(answer, "\r\n")] = '\0';
-    if (strcasecmp(answer, "y") != 0 && strcasecmp(answer, "yes") != 0) {
-        ctl_fail(CTL_ERROR, "nothing was changed");
-    }
+    ctl_confirm(buf_text(&question), "the change's number and --yes");
 }

@@ -27,15 +27,6 @@ static void capture_words(const char *const *command, struct buf *to)
 
 /* --- the units --- */
 
-static bool has_unit(const struct units *units, const char *id)
-{
-    bool has = false;
-    for (size_t i = 0; i < units->count; i++) {
-        has |= fields_has(&units->all[i], "Id", id);
-    }
-    return has;
-}
-
 struct search {
     struct arena *arena;
     enum status status;
@@ -54,7 +45,7 @@ static struct units read_loaded(struct search *s, const struct buf *names)
     struct units loaded = {.all = all.all};
     for (size_t i = 0; i < all.count; i++) {
         if (fields_has(&all.all[i], "LoadState", "loaded") &&
-            !has_unit(&loaded, fields_get(&all.all[i], "Id"))) {
+            units_find(&loaded, fields_get(&all.all[i], "Id")) == NULL) {
             loaded.all[loaded.count++] = all.all[i];
         }
     }
@@ -121,7 +112,7 @@ static struct units search_all(struct search *s, const char *name)
     buf_printf(&own, "%s.service", name);
     buf_append_byte(&own, 0);
     const struct units named = read_loaded(s, &own);
-    if (s->status != ST_OK || has_unit(&named, buf_text(&own))) {
+    if (s->status != ST_OK || units_find(&named, buf_text(&own)) != NULL) {
         return named;
     }
     const struct units packaged = search_package(s, name);

@@ -94,6 +94,23 @@ const struct buf *unit_read_one(struct arena *arena, const char *name)
                                                                  : NULL;
 }
 
+const struct buf *units_find(const struct units *units, const char *id)
+{
+    for (size_t i = 0; i < units->count; i++) {
+        if (fields_has(&units->all[i], "Id", id)) {
+            return &units->all[i];
+        }
+    }
+    return NULL;
+}
+
+int64_t units_clock_us(void)
+{
+    struct timespec now = {0};
+    (void)clock_gettime(CLOCK_MONOTONIC, &now);
+    return (int64_t)now.tv_sec * 1000000 + now.tv_nsec / 1000;
+}
+
 bool unit_parse_name(const char *word, struct buf *ret)
 {
     buf_puts(ret, word);
@@ -168,10 +185,8 @@ static bool last_run_succeeded(const struct buf *u)
 
 static bool keeps_restarting(const struct buf *u)
 {
-    struct timespec now = {0};
-    (void)clock_gettime(CLOCK_MONOTONIC, &now);
-    const int64_t up_us = (int64_t)now.tv_sec * 1000000 + now.tv_nsec / 1000 -
-                          fields_number(u, "ActiveEnterTimestampMonotonic");
+    const int64_t up_us =
+        units_clock_us() - fields_number(u, "ActiveEnterTimestampMonotonic");
     const bool is_steady =
         !fields_has(u, "ActiveState", "activating") && up_us >= STEADY_US;
     return fields_number(u, "NRestarts") >= RESTARTS_MIN && !is_steady &&

@@ -16,6 +16,10 @@ bool units_read(struct arena *arena, const struct buf *names,
                 struct units *ret);
 /* Reads one unit. Returns NULL if systemd does not respond. */
 const struct buf *unit_read_one(struct arena *arena, const char *name);
+/* Returns NULL if none of the units has this name. */
+const struct buf *units_find(const struct units *units, const char *id);
+/* Reads the clock of the properties that end with TimestampMonotonic. */
+int64_t units_clock_us(void);
 /* Sets the empty `ret` to a service's name without ".service". Returns false if
  * the word is no such name. */
 bool unit_parse_name(const char *word, struct buf *ret);

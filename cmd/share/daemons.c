@@ -77,7 +77,7 @@ void daemon_record_end(const struct buf *before, const struct buf *unit,
     }
 }
 
-/* --- their order at a boot --- */
+/* --- their order at a boot and a shutdown --- */
 
 /* An instance's template gets the drop-in, so that later instances have it. */
 static const char *drop_in_dir(const char *id, struct buf *ret)
@@ -89,15 +89,18 @@ static const char *drop_in_dir(const char *id, struct buf *ret)
     return buf_text(ret);
 }
 
-bool daemons_order(const char *name, const struct units *daemons)
+bool daemons_order(const struct share_settings *s)
 {
+    scoped_arena arena = {0};
+    struct units daemons;
     scoped_buf own = {0}, file = {0}, text = {0};
     bool has_changed = false;
-    buf_printf(&own, "%s" SUFFIX, name);
-    buf_printf(&file, "keelfs-share@%s.conf", name);
-    buf_printf(&text, "[Unit]\nAfter=keelfs-share@%s" SUFFIX "\n", name);
-    for (size_t i = 0; i < daemons->count; i++) {
-        const char *id = fields_get(&daemons->all[i], "Id");
+    buf_printf(&own, "%s" SUFFIX, s->name);
+    buf_printf(&file, "keelfs-share@%s.conf", s->name);
+    buf_printf(&text, "[Unit]\nAfter=%s\n", s->share);
+    (void)daemons_read(&arena, s->units, &daemons);
+    for (size_t i = 0; i < daemons.count; i++) {
+        const char *id = fields_get(&daemons.all[i], "Id");
         char path[PATH_MAX];
         scoped_buf dir = {0};
         struct fault why;
@@ -116,6 +119,38 @@ bool daemons_order(const char *name, const struct units *daemons)
         }
     }
     return has_changed;
+}
+
+/* The unit file cannot say so, because that would be a cycle for an
+ * early service. The transient unit ends with this one. */
+void daemons_order_stop(const struct share_settings *s)
+{
+    scoped_arena arena = {0};
+    scoped_buf unit = {0}, about = {0}, binds = {0}, before = {0};
+    struct units daemons;
+    (void)daemons_read(&arena, s->units, &daemons);
+    buf_printf(&unit, "--unit=keelfs-order@%s.service", s->name);
+    buf_printf(&about,
+               "--description=keelfs, the order of %s.service at a shutdown",
+               s->name);
+    buf_printf(&binds, "-pBindsTo=%s", s->share);
+    buf_printf(&before, "-pBefore=%s.service", s->name);
+    for (size_t i = 0; i < daemons.count; i++) {
+        buf_printf(&before, " %s", fields_get(&daemons.all[i], "Id"));
+    }
+    const char *const words[] = {"systemd-run",
+                                 "-q",
+                                 "--no-block",
+                                 "--collect",
+                                 "--remain-after-exit",
+                                 buf_text(&unit),
+                                 buf_text(&about),
+                                 buf_text(&binds),
+                                 buf_text(&before),
+                                 "-pAfter=keelfs.service keelfs-mount.service",
+                                 "true",
+                                 NULL};
+    (void)child_run(&(struct child){.words = words});
 }
 
 void daemons_unorder(const char *name)

@@ -1,10 +1,11 @@
-/* The state of a share's daemons, and their order at a boot. */
+/* The state of a share's daemons, and their order at a boot and a shutdown. */
 #ifndef CMD_SHARE_DAEMONS_H
 #define CMD_SHARE_DAEMONS_H
 
 #include <sys/types.h>
 
 #include "cmd/local/daemon_units.h"
+#include "cmd/share/settings.h"
 
 enum daemon_state {
     DAEMON_RUNNING,
@@ -23,8 +24,11 @@ void daemon_record_end(const struct buf *before, const struct buf *unit,
 
 /* Gives each daemon a drop-in that orders it after the share, unless the
  * share's unit does that itself. Returns true if a file has changed. */
-bool daemons_order(const char *name, const struct units *daemons);
-/* Removes those drop-ins. */
+bool daemons_order(const struct share_settings *s);
+/* Makes keelfs stop only after the daemons, which may read their files while
+ * they stop. */
+void daemons_order_stop(const struct share_settings *s);
+/* Removes the drop-ins. */
 void daemons_unorder(const char *name);
 
 /* Starts `systemctl VERB` for the units, each of which ends with a NUL. */

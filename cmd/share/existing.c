@@ -6,6 +6,7 @@
 #include "cmd/common/child.h"
 #include "cmd/common/listing.h"
 #include "cmd/ctl/message.h"
+#include "cmd/local/local_machine.h"
 #include "cmd/share/daemons.h"
 #include "lib/base/path.h"
 #include "lib/base/quote.h"
@@ -75,10 +76,7 @@ static bool has_daemon_of(struct arena *arena, const struct share_settings *s,
     names_split(s->units, &names);
     (void)units_read(arena, &names, &own);
     for (size_t i = 0; i < own.count; i++) {
-        for (size_t k = 0; k < units->count; k++) {
-            has |=
-                fields_has(&own.all[i], "Id", fields_get(&units->all[k], "Id"));
-        }
+        has |= units_find(units, fields_get(&own.all[i], "Id")) != NULL;
     }
     return has;
 }
@@ -162,13 +160,6 @@ void existing_list(void)
     listing_print(&list);
 }
 
-static bool systemctl(const char *verb, const char *unit, int error)
-{
-    return child_run(&(struct child){
-               .words = (const char *[]){"systemctl", "-q", verb, unit, NULL},
-               .error = error}) == 0;
-}
-
 /* An automatic restart of the service would start an enabled share again, and
  * the stop needs the settings. */
 bool existing_remove(const char *name)
@@ -176,13 +167,15 @@ bool existing_remove(const char *name)
     scoped_buf share = {0}, reload = {0};
     buf_printf(&share, PREFIX "%s" SUFFIX, name);
     buf_printf(&reload, "keelfs-reload@%s" SUFFIX, name);
-    if (!systemctl("disable", buf_text(&share), 0) ||
-        !systemctl("stop", buf_text(&share), 0)) {
+    if (!machine_systemctl("disable", NULL, buf_text(&share)) ||
+        !machine_systemctl("stop", NULL, buf_text(&share))) {
         return false;
     }
-    (void)systemctl("reset-failed", buf_text(&share), CHILD_NULL);
-    (void)systemctl("reset-failed", buf_text(&reload), CHILD_NULL);
+    /* It fails for a unit that is no longer loaded. */
+    const char *const reset[] = {"systemctl", "reset-failed", buf_text(&share),
+                                 buf_text(&reload), NULL};
+    (void)child_run(&(struct child){.words = reset, .error = CHILD_NULL});
     share_drop_in_write(name, BYTES_NONE);
     daemons_unorder(name);
-    return systemctl("daemon-reload", NULL, 0);
+    return machine_systemctl("daemon-reload", NULL, NULL);
 }

@@ -10,7 +10,6 @@
 #include "cmd/ctl/message.h"
 #include "cmd/local/daemon_units.h"
 #include "cmd/share/inventory.h"
-#include "cmd/share/owners.h"
 #include "lib/base/file.h"
 #include "lib/base/mount_table.h"
 #include "lib/base/quote.h"
@@ -72,7 +71,8 @@ size_t local_files_compare(const struct share_settings *s)
 }
 
 /* A copy of the parent's mount lacks the mounts on it, such as a binding. */
-void local_files_record_owners(const char *directory, struct buf *record)
+void local_files_record_owners(const char *directory,
+                               struct owners_record *record)
 {
     char point[PATH_MAX], root[PATH_MAX], path[PATH_MAX];
     if (!mount_table_find_path(directory, point, root)) {

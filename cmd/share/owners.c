@@ -24,14 +24,7 @@
 enum share_owners owners_of(const char *source)
 {
     enum share_owners found = OWNERS_NUMBERS;
-    const int fd = owners_open(source);
-    if (fd < 0) {
-        return found;
-    }
-    if (owners_read_mark(fd, &found) == 0 && found == OWNERS_NUMBERS) {
-        (void)owners_read_inherited(fd, &found);
-    }
-    (void)close(fd);
+    (void)owners_read(source, &found);
     return found;
 }
 

@@ -1,26 +1,15 @@
-/* Compares the owners in a share with those of the local files that it hides.
- *
- * The record of the local files has lines of two kinds, with escaped texts:
- *
- *   user<TAB>NAME, group<TAB>NAME       an account that owns some local file
- *   file<TAB>PATH<TAB>USER<TAB>GROUP    a private file
- *
- * An ID without a name is written as its number. */
+/* Compares a share's owners with those of the local files that it hides. */
 
 #include <errno.h>
 #include <inttypes.h>
-#include <stdlib.h>
-#include <unistd.h>
 
 #include "cmd/share/owners_walk.h"
-#include "lib/base/array.h"
 #include "lib/base/quote.h"
 #include "lib/base/text.h"
 
 /* Distributions give lower IDs to the same account on every machine. */
 #define FIXED_IDS_END      100
 #define RECORDED_FILES_MAX 20000
-#define RECORD_SIZE_MAX    ((size_t)1 << 20)
 
 static const char *const kinds[] = {
     [ACCOUNT_USER] = "user", [ACCOUNT_GROUP] = "group"};
@@ -61,103 +50,66 @@ static void names_fini(struct names *n)
 
 /* --- the record --- */
 
+/* An account's name, or a file's path. An ID without a name is its number. */
+struct entry {
+    struct omap_node node;
+    const char *owner[ACCOUNT_KINDS]; /* of a file */
+};
+
 struct recorder {
     struct owners_walk walk;
     struct names names;
-    struct buf accounts, files; /* `accounts` begins with a newline */
+    struct owners_record *record;
     size_t count;
 };
+
+static struct entry *find(const struct omap *entries, const char *key)
+{
+    return (struct entry *)omap_find(entries, bytes_of(key));
+}
+
+static struct entry *add(struct arena *arena, struct omap *entries,
+                         const char *key)
+{
+    struct entry *e = find(entries, key);
+    if (e == NULL) {
+        e = arena_get_zeroed(arena, sizeof *e);
+        e->node.key = bytes_of(arena_text(arena, bytes_of(key)));
+        (void)omap_insert(entries, &e->node);
+    }
+    return e;
+}
 
 static int record_file(struct owners_walk *w, const struct owned_file *f)
 {
     struct recorder *r = container_of(w, struct recorder, walk);
-    const size_t accounts_size = r->accounts.size, files_size = r->files.size;
+    struct owners_record *to = r->record;
+    struct entry *file = is_private_to(f, ACCOUNT_USER)
+                             ? add(&to->arena, &to->private_files, f->path)
+                             : NULL;
     for (enum account_kind kind = 0; kind < ACCOUNT_KINDS; kind++) {
-        scoped_buf line = {0};
-        buf_printf(&line, "\n%s\t%s\n", kinds[kind],
-                   name_of(&r->names, f, kind));
-        if (strstr(buf_text(&r->accounts), buf_text(&line)) == NULL) {
-            buf_append(&r->accounts, bytes_after(buf_bytes(&line), 1));
+        const struct entry *account =
+            add(&to->arena, &to->accounts[kind], name_of(&r->names, f, kind));
+        if (file != NULL) {
+            file->owner[kind] = (const char *)account->node.key.data;
         }
-    }
-    if (is_private_to(f, ACCOUNT_USER)) {
-        buf_puts(&r->files, "file\t");
-        quote_put(&r->files, bytes_of(f->path), QUOTE_GO);
-        buf_printf(&r->files, "\t%s\t%s\n", name_of(&r->names, f, ACCOUNT_USER),
-                   name_of(&r->names, f, ACCOUNT_GROUP));
-    }
-    if (r->accounts.size + r->files.size > RECORD_SIZE_MAX) {
-        r->accounts.size = accounts_size;
-        r->files.size = files_size;
-        return EFBIG;
     }
     return ++r->count < RECORDED_FILES_MAX ? 0 : EFBIG;
 }
 
-void owners_record_local(const char *directory, struct buf *record)
+void owners_record_local(const char *directory, struct owners_record *to)
 {
-    struct recorder r = {.walk = {.top = directory, .visit = record_file}};
-    buf_append_byte(&r.accounts, '\n');
+    struct recorder r = {.walk = {.top = directory, .visit = record_file},
+                         .record = to};
     (void)owners_walk(&r.walk); /* a part is better than nothing */
-    buf_append(record, bytes_after(buf_bytes(&r.accounts), 1));
-    buf_append(record, buf_bytes(&r.files));
-    buf_fini(&r.accounts);
-    buf_fini(&r.files);
     buf_fini(&r.walk.path);
     names_fini(&r.names);
 }
 
-/* A line of a record. The texts that it lacks are "". */
-struct entry {
-    const char *type, *key, *owner[ACCOUNT_KINDS];
-};
-
-struct record {
-    struct buf text;
-    struct entry *entries; /* sorted */
-    size_t count, capacity;
-};
-
-static int compare_entries(const void *left, const void *right)
+void owners_record_fini(struct owners_record *r)
 {
-    const struct entry *a = left, *b = right;
-    const int by_type = strcmp(a->type, b->type);
-    return by_type != 0 ? by_type : strcmp(a->key, b->key);
-}
-
-static const char *take_column(char **line)
-{
-    const char *column = strsep(line, "\t");
-    return column != NULL ? column : "";
-}
-
-static void record_parse(struct bytes text, struct record *ret)
-{
-    buf_append(&ret->text, text);
-    (void)buf_text(&ret->text);
-    char *rest = (char *)ret->text.data;
-    /* A line without a newline is incomplete. */
-    for (char *line = strsep(&rest, "\n"); rest != NULL;
-         line = strsep(&rest, "\n")) {
-        array_grow(ret->entries, ret->count, ret->capacity);
-        struct entry *e = &ret->entries[ret->count++];
-        e->type = take_column(&line);
-        e->key = take_column(&line);
-        e->owner[ACCOUNT_USER] = take_column(&line);
-        e->owner[ACCOUNT_GROUP] = take_column(&line);
-    }
-    if (ret->count > 0) {
-        qsort(ret->entries, ret->count, sizeof *ret->entries, compare_entries);
-    }
-}
-
-static const struct entry *record_find(const struct record *r, const char *type,
-                                       const char *key)
-{
-    const struct entry wanted = {.type = type, .key = key};
-    return r->count > 0 ? bsearch(&wanted, r->entries, r->count,
-                                  sizeof *r->entries, compare_entries)
-                        : NULL;
+    arena_fini(&r->arena);
+    *r = (struct owners_record){0};
 }
 
 /* --- the check --- */
@@ -182,7 +134,7 @@ struct check {
     struct owners_walk walk;
     struct buf command; /* "keelfs share NAME" */
     enum share_owners uses;
-    struct record local;
+    const struct owners_record *local;
     struct accounts accounts;
     struct names names;
     size_t position;
@@ -265,12 +217,10 @@ static void add_missing(struct check *c, const struct owned_file *f,
 static void check_private(struct check *c, const struct owned_file *f,
                           enum account_kind kind)
 {
-    scoped_buf key = {0};
-    quote_put(&key, bytes_of(f->path), QUOTE_GO);
-    const struct entry *local = record_find(&c->local, "file", buf_text(&key));
+    const struct entry *local = find(&c->local->private_files, f->path);
     const uint32_t id = f->shown[kind];
     const char *name = name_of(&c->names, f, kind);
-    const bool is_known = record_find(&c->local, kinds[kind], name) != NULL;
+    const bool is_known = find(&c->local->accounts[kind], name) != NULL;
     const bool has_no_account = name[strspn(name, "0123456789")] == '\0';
     const bool has_changed =
         local != NULL && strcmp(local->owner[kind], name) != 0;
@@ -279,8 +229,8 @@ static void check_private(struct check *c, const struct owned_file *f,
      * was somebody's decision. */
     const bool is_decided = !is_numeric && (is_known || id == 0);
     const bool is_stranger = is_numeric && local == NULL && !is_known &&
-                             c->local.count > 0 && may_store_by_name(id) &&
-                             id >= FIXED_IDS_END;
+                             c->local->accounts[kind].count > 0 &&
+                             may_store_by_name(id) && id >= FIXED_IDS_END;
     if (has_no_account && (!is_known || has_changed)) {
         add_missing(c, f, kind);
     } else if (has_changed && !is_decided) {
@@ -345,20 +295,6 @@ static int check_file(struct owners_walk *w, const struct owned_file *f)
     return 0;
 }
 
-/* Unlike owners_of(), it does not take an outage for a lost mark. */
-static bool read_form(const char *source, enum share_owners *ret)
-{
-    const int fd = owners_open(source);
-    if (fd < 0) {
-        return false;
-    }
-    const bool is_read =
-        owners_read_mark(fd, ret) == 0 &&
-        (*ret == OWNERS_NAMES || owners_read_inherited(fd, ret) == 0);
-    (void)close(fd);
-    return is_read;
-}
-
 static void put_findings(struct check *c, struct buf *to)
 {
     static const char *const codes[] = {[DIFFERS] = OWNERS_DIFFERS,
@@ -380,16 +316,17 @@ static void put_findings(struct check *c, struct buf *to)
     }
 }
 
-bool owners_check(const char *name, const char *source, struct bytes record,
-                  enum share_owners expected, struct buf *findings)
+bool owners_check(const char *name, const char *source,
+                  const struct owners_record *local, enum share_owners expected,
+                  struct buf *findings)
 {
-    struct check c = {.walk = {.top = source, .visit = check_file}};
-    if (!read_form(source, &c.uses)) {
+    struct check c = {.walk = {.top = source, .visit = check_file},
+                      .local = local};
+    if (!owners_read(source, &c.uses)) {
         return false;
     }
     buf_puts(&c.command, "keelfs share ");
     owners_put_path(&c.command, name, "");
-    record_parse(record, &c.local);
     if (expected == OWNERS_NAMES && c.uses == OWNERS_NUMBERS) {
         add_lost_mark(&c, NULL);
     }
@@ -398,9 +335,15 @@ bool owners_check(const char *name, const char *source, struct bytes record,
     put_findings(&c, findings);
     accounts_fini(&c.accounts);
     names_fini(&c.names);
-    free(c.local.entries);
-    buf_fini(&c.local.text);
     buf_fini(&c.command);
     buf_fini(&c.walk.path);
     return has_accounts && is_walked;
+}
+
+bool owners_next_finding(char **text, struct owners_finding *ret)
+{
+    ret->code = strsep(text, "\t");
+    ret->problem = strsep(text, "\t");
+    ret->remedy = strsep(text, "\n");
+    return ret->remedy != NULL;
 }

@@ -175,6 +175,19 @@ int owners_read_inherited(int fd, enum share_owners *ret)
     return error;
 }
 
+bool owners_read(const char *source, enum share_owners *ret)
+{
+    const int fd = owners_open(source);
+    if (fd < 0) {
+        return false;
+    }
+    const bool is_read =
+        owners_read_mark(fd, ret) == 0 &&
+        (*ret == OWNERS_NAMES || owners_read_inherited(fd, ret) == 0);
+    (void)close(fd);
+    return is_read;
+}
+
 /* --- texts --- */
 
 void owners_put_account(struct buf *to, enum account_kind kind, uint32_t id)

@@ -7,7 +7,6 @@
 #include <sys/stat.h>
 
 #include "cmd/share/owners.h"
-#include "lib/kv/accounts.h"
 
 struct owned_file {
     const char *path; /* below the top, which is "." */
@@ -37,6 +36,8 @@ int owned_file_stored(const struct owned_file *f, uint32_t ret[ACCOUNT_KINDS]);
 int owners_read_mark(int fd, enum share_owners *ret);
 /* Like owners_read_mark(), for the directories above `fd` on its mount. */
 int owners_read_inherited(int fd, enum share_owners *ret);
+/* Like owners_of(), but returns false if the directory cannot be read. */
+bool owners_read(const char *source, enum share_owners *ret);
 
 /* Appends the name of a local ID, or else its number. */
 void owners_put_account(struct buf *to, enum account_kind kind, uint32_t id);

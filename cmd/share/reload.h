@@ -31,10 +31,9 @@ enum outcome reload_run(struct reload *r, struct runner *s);
  * is changing its state, and OUTCOME_NONE if all were stopped on purpose. */
 enum outcome reload_observe(struct reload *r, struct runner *s);
 /* Whether every watched daemon was restarted or reloaded by hand after that
- * time of CLOCK_MONOTONIC, and has run for a while since. */
+ * time of units_clock_us(), and has run for a while since. */
 bool reload_is_repaired(const struct reload *r, struct runner *s,
                         int64_t failure_us, int64_t steady_us);
-int64_t reload_clock_us(void);
 
 /* The command of keelfs-reload@NAME. Returns its exit status. */
 int reload_daemons(const char *name);

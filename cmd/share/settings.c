@@ -98,17 +98,15 @@ static void read_environment(const char *text, struct buf *variables)
 bool share_settings_load(const char *name, struct buf *ret_variables)
 {
     scoped_arena arena = {0};
-    scoped_buf unit = {0};
-    struct units found;
-    buf_printf(&unit, "keelfs-share@%s.service", name);
-    buf_append_byte(&unit, 0);
+    scoped_buf id = {0};
+    buf_printf(&id, "keelfs-share@%s.service", name);
     buf_clear(ret_variables);
-    if (!units_read(&arena, &unit, &found) || found.count != 1 ||
-        !fields_has(found.all, "LoadState", "loaded")) {
+    const struct buf *unit = unit_read_one(&arena, buf_text(&id));
+    if (unit == NULL || !fields_has(unit, "LoadState", "loaded")) {
         return false;
     }
-    read_environment(fields_get(found.all, "Environment"), ret_variables);
-    (void)unit_read_environment_files(found.all, ret_variables);
+    read_environment(fields_get(unit, "Environment"), ret_variables);
+    (void)unit_read_environment_files(unit, ret_variables);
     return true;
 }
 

@@ -5,23 +5,19 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "cmd/common/child.h"
 #include "cmd/common/job.h"
 #include "cmd/ctl/message.h"
-#include "cmd/local/daemon_units.h"
 #include "cmd/local/local_machine.h"
 #include "cmd/share/binding.h"
 #include "cmd/share/commands.h"
+#include "cmd/share/owners_monitor.h"
 #include "cmd/share/state.h"
 #include "cmd/share/trial.h"
 #include "lib/base/text.h"
 #include "lib/pki/records.h"
 
-#define BOUND_NS          (2 * SECOND_NS) /* between looks at the binding */
-#define RETRY_MS_AWAITED  5000
-#define OWNERS_SOON_NS    (3 * SECOND_NS)
-#define OWNERS_REPEAT_NS  (10 * SECOND_NS) /* while there are findings */
-#define OWNERS_ROUTINE_NS (600 * SECOND_NS)
+#define BOUND_NS         (2 * SECOND_NS) /* between looks at the binding */
+#define RETRY_MS_AWAITED 5000
 
 struct sharing {
     struct arena arena;
@@ -33,15 +29,7 @@ struct sharing {
     bool is_early;
     bool has_started;
     bool has_warned; /* that the binding cannot be recorded */
-
-    struct buf local_owners;
-    enum share_owners owners;  /* what the share should use */
-    enum share_owners marking; /* what it used after `top_events` events */
-    uint64_t top_events;
-    /* When the owners were last checked, and what was known then. */
-    int64_t owners_ns;
-    uint64_t checked_scans;
-    enum share_owners checked_marking;
+    struct owners_monitor owners;
 };
 
 static struct share_settings read_settings(struct arena *arena,
@@ -85,47 +73,6 @@ static bool any_daemon(const struct share_settings *s,
         has |= test(&daemons.all[i]);
     }
     return has;
-}
-
-static bool order_start(const struct share_settings *s)
-{
-    scoped_arena arena = {0};
-    struct units daemons;
-    return daemons_read(&arena, s->units, &daemons) &&
-           daemons_order(s->name, &daemons);
-}
-
-/* Makes keelfs stop only after the daemons, which may read their files while
- * they stop. The unit file cannot say so, because that would be a cycle for an
- * early service. The transient unit ends with this one. */
-static void order_stop(const struct share_settings *s)
-{
-    scoped_arena arena = {0};
-    scoped_buf unit = {0}, about = {0}, binds = {0}, before = {0};
-    struct units daemons;
-    (void)daemons_read(&arena, s->units, &daemons);
-    buf_printf(&unit, "--unit=keelfs-order@%s.service", s->name);
-    buf_printf(&about,
-               "--description=keelfs, the order of %s.service at a shutdown",
-               s->name);
-    buf_printf(&binds, "-pBindsTo=%s", s->share);
-    buf_printf(&before, "-pBefore=%s.service", s->name);
-    for (size_t i = 0; i < daemons.count; i++) {
-        buf_printf(&before, " %s", fields_get(&daemons.all[i], "Id"));
-    }
-    const char *const words[] = {"systemd-run",
-                                 "-q",
-                                 "--no-block",
-                                 "--collect",
-                                 "--remain-after-exit",
-                                 buf_text(&unit),
-                                 buf_text(&about),
-                                 buf_text(&binds),
-                                 buf_text(&before),
-                                 "-pAfter=keelfs.service keelfs-mount.service",
-                                 "true",
-                                 NULL};
-    (void)child_run(&(struct child){.words = words});
 }
 
 /* --- binding --- */
@@ -174,8 +121,8 @@ static enum status bind_anew(struct sharing *g, struct fault *reterr)
     enum status st = binding_unbind(s->directory, reterr);
     if (st == ST_OK && !g->has_started) {
         /* The local files show which accounts the service needs. */
-        buf_clear(&g->local_owners);
-        owners_record_local(s->directory, &g->local_owners);
+        owners_record_fini(&g->owners.local);
+        owners_record_local(s->directory, &g->owners.local);
     }
     return st == ST_OK ? binding_bind(s, reterr) : st;
 }
@@ -219,55 +166,6 @@ static void record_binding(struct sharing *g)
         g->has_warned = true;
         ctl_warn("%s, so a later start copies the local files if %s is missing",
                  why.text, s->source);
-    }
-}
-
-/* --- owners --- */
-
-static void log_findings(const struct buf *findings)
-{
-    scoped_arena arena = {0};
-    char *rest = arena_text(&arena, buf_bytes(findings));
-    while (rest != NULL && strsep(&rest, "\t") != NULL && rest != NULL) {
-        const char *problem = strsep(&rest, "\t");
-        const char *remedy = strsep(&rest, "\n");
-        ctl_warn("%s: %s", problem, remedy != NULL ? remedy : "");
-    }
-}
-
-static void check_owners(struct sharing *g)
-{
-    struct runner *s = &g->runner;
-    scoped_buf findings = {0};
-    if (g->top_events != s->watcher.top_events) { /* usually a verdict */
-        g->top_events = s->watcher.top_events;
-        g->marking = owners_of(s->settings.source);
-    }
-    const bool has_changed =
-        s->files.scans != g->checked_scans || g->marking != g->checked_marking;
-    const int64_t period_ns = has_changed ? OWNERS_SOON_NS
-                              : fields_has(&s->details, "findings", "")
-                                  ? OWNERS_ROUTINE_NS
-                                  : OWNERS_REPEAT_NS;
-    if (g->owners_ns != 0 && job_now_ns() - g->owners_ns < period_ns) {
-        return;
-    }
-    g->marking = owners_of(s->settings.source);
-    if (s->settings.owners[0] == '\0' && g->marking == OWNERS_NAMES) {
-        g->owners = OWNERS_NAMES;
-    }
-    const bool is_whole =
-        owners_check(s->settings.name, s->settings.source,
-                     buf_bytes(&g->local_owners), g->owners, &findings);
-    g->owners_ns = job_now_ns();
-    if (!is_whole) {
-        return;
-    }
-    g->checked_scans = s->files.scans;
-    g->checked_marking = g->marking;
-    if (!fields_has(&s->details, "findings", buf_text(&findings))) {
-        log_findings(&findings);
-        fields_set(&s->details, "findings", buf_text(&findings));
     }
 }
 
@@ -395,8 +293,6 @@ static void open_runner(struct sharing *g, const char *name)
     g->trial.runner = s;
     g->given_directory = s->settings.directory;
     g->is_early = any_daemon(&s->settings, starts_early);
-    g->owners = strcmp(s->settings.owners, "names") == 0 ? OWNERS_NAMES
-                                                         : OWNERS_NUMBERS;
 }
 
 static _Noreturn void run(const char *name)
@@ -411,9 +307,9 @@ static _Noreturn void run(const char *name)
     s->forced = first_change(g);
     fields_set(&s->state, "directory", s->settings.directory);
     if (!g->is_early) {
-        order_stop(&s->settings);
+        daemons_order_stop(&s->settings);
     }
-    if (order_start(&s->settings)) {
+    if (daemons_order(&s->settings)) {
         (void)machine_systemctl("daemon-reload", NULL, NULL);
     }
     runner_publish(s);
@@ -431,7 +327,7 @@ static _Noreturn void run(const char *name)
         }
         runner_read_rest(s);
         const int64_t until_ns = trial_step(&g->trial);
-        check_owners(g);
+        owners_monitor_step(&g->owners, s);
         runner_publish(s);
         runner_wait(s, until_ns < look_ns ? until_ns : look_ns);
     }
@@ -455,7 +351,7 @@ static int stop(const char *name)
     if (name[0] != '\0' && !binding_is_enabled(&s)) {
         daemons_unorder(name);
     } else if (name[0] != '\0') {
-        (void)order_start(&s);
+        (void)daemons_order(&s);
     }
     return 0;
 }

@@ -13,7 +13,7 @@ struct trial {
     /* The last change that the service got. */
     enum outcome outcome;
     int64_t watch_until_ns;
-    int64_t failure_us; /* by reload_clock_us() */
+    int64_t failure_us; /* by units_clock_us() */
     /* Whether a failure may be that of the change before it. */
     bool is_ambiguous;
     struct share_version loaded;

@@ -23,7 +23,7 @@ def call(machine, *words, status=0):
 
 def check(machine, expected):
     """Returns the problem and the remedy of each code."""
-    lines = [line.split("\t") for line in call(machine, "check", machine.app, expected, machine.record).splitlines()]
+    lines = [line.split("\t") for line in call(machine, "check", machine.app, expected, machine.local).splitlines()]
     expect(all(len(line) == 3 and "".join(line).isprintable() for line in lines), "malformed findings: %r" % lines)
     return {code: problem + " / " + remedy for code, problem, remedy in lines}
 
@@ -37,7 +37,7 @@ def numeric_share(base):
             os.makedirs(local + "/sub")
             make(local + "/sub/key", machine.etc.ids["svc"])
             make(local + "/conf", 0, mode=0o644)
-            machine.record = call(machine, "record", local)
+            machine.local = local
         subprocess.run(["cp", "-a", one.root + ".local", one.app], check=True)
         yield one, two
 
@@ -154,7 +154,7 @@ def a_missing_account_is_reported_until_it_exists(base):
 def an_unreadable_share_has_not_lost_its_mark(base):
     with numeric_share(base) as (_, two):
         two.kill()
-        expect_equal(call(two, "check", two.app, "names", two.record, status=1), "")
+        expect_equal(call(two, "check", two.app, "names", two.local, status=1), "")
 
 
 def why_not(mount, environment):

@@ -19,8 +19,6 @@ static bool call(const char *name, char **words, int count, struct buf *text)
     if (strcmp(name, "of") == 0) {
         buf_puts(text,
                  owners_of(words[0]) == OWNERS_NAMES ? "names" : "numbers");
-    } else if (strcmp(name, "record") == 0) {
-        owners_record_local(words[0], text);
     } else if (strcmp(name, "can-use-names") == 0) {
         return owners_can_use_names(words[0], text);
     } else if (strcmp(name, "preview") == 0 && count == 2) {
@@ -29,8 +27,9 @@ static bool call(const char *name, char **words, int count, struct buf *text)
     } else if (strcmp(name, "convert") == 0 && count == 2) {
         return owners_convert(words[0], form_of(words[1]), text);
     } else if (strcmp(name, "check") == 0 && count == 3) {
-        return owners_check("app", words[0], bytes_of(words[2]),
-                            form_of(words[1]), text);
+        static struct owners_record local;
+        owners_record_local(words[2], &local);
+        return owners_check("app", words[0], &local, form_of(words[1]), text);
     } else {
         return false;
     }

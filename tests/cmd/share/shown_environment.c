@@ -6,14 +6,12 @@
 
 static struct buf unit;
 
-__typeof__(units_read) fake_units_read __asm__("__wrap_units_read");
-bool fake_units_read(struct arena *arena, const struct buf *names,
-                     struct units *ret)
+__typeof__(unit_read_one) fake_unit_read_one __asm__("__wrap_unit_read_one");
+const struct buf *fake_unit_read_one(struct arena *arena, const char *name)
 {
     (void)arena;
-    (void)names;
-    *ret = (struct units){&unit, 1};
-    return true;
+    (void)name;
+    return &unit;
 }
 
 void shown_environment_load(const char *text, struct buf *ret_variables)
