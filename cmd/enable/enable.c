@@ -34,6 +34,7 @@ struct earlier {
     struct saved_file settings;
     struct saved_file output; /* an election's guard, or the rendered file */
     const char *reload;       /* of the rendered file, or "" */
+    const char *lock;         /* of the election, as this command sets it */
 };
 
 /* Shows no error, because these calls may have nothing to do. */
@@ -227,9 +228,8 @@ static bool restore(struct instance *i, const struct earlier *e)
     if (i->kind == KIND_ELECTION) {
         /* Otherwise `keelfs status` warns everywhere until the key expires. */
         (void)run_silently(child_self(), "del",
-                           instance_text(i,
-                                         LEADERS_ROOT "%s" LEADERS_FAILURE "%s",
-                                         i->name, machine_own_name(&i->arena)));
+                           instance_text(i, "%s" LEADERS_FAILURE "%s", e->lock,
+                                         machine_own_name(&i->arena)));
     }
     return is_restored;
 }
@@ -317,6 +317,9 @@ int ctl_enable(const struct args *a)
     buf_append(&text, buf_bytes(&e.settings.contents));
     const bool differs = instance_change_settings(&i, a, &text, &settings);
     e.reload = fields_get(&settings, "RELOAD");
+    e.lock = fields_has(&settings, "LOCK", "")
+                 ? instance_text(&i, LEADERS_ROOT "%s", i.name)
+                 : fields_get(&settings, "LOCK");
     if (i.service != NULL) {
         save_service(&i, &e);
     } else {

@@ -114,6 +114,8 @@ def a_standby_is_stopped_and_registers_when_it_leads(_):
 def a_lock_with_the_name_of_another_service_is_no_missing_election(_):
     with cluster(1, share=None) as (m,):
         add_unit(m, "address.service", "[Service]\nExecStart=sleep 1d\n")
+        fails_without_a_trace(m, "keelfs enable election address --lock /leaders/app --ttl 5", "TTL is '5'")
+        expect_equal(m.must("keelfs get --prefix /leaders/").strip(), "", "the records of the failure")
         m.say("keelfs enable election address --lock /leaders/app")
         m.eventually("keelfs status | grep '^Leaders: *app on'")
         expect("election_missing" not in m.warnings(), "app is taken for the elected service")
