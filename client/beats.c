@@ -17,7 +17,8 @@ static bool is_open(const struct client *c)
 static int64_t late_ns(const struct client *c)
 {
     return channel_received_ns(&c->channel) +
-           (c->beats.seconds * 1000 + SILENCE_PROBE_MS) * NS_PER_MS;
+           (c->beats.seconds * 1000 + SILENCE_PROBE_MS + c->slack_ms) *
+               NS_PER_MS;
 }
 
 void beats_check(void *client)

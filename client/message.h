@@ -69,6 +69,7 @@ struct message_status {
     struct kv_status facts; /* without header and members */
     uint64_t commit_index;
     uint64_t members_hash; /* 0: the member sends no beats */
+    uint64_t slack_ms;
     bool is_learner;
     bool no_space;   /* a NOSPACE alarm is up */
     bool is_damaged; /* its store is, and awaits its repair */

@@ -17,6 +17,7 @@
 
 #include "client/internal.h"
 #include "client/message.h"
+#include "lib/proto/extension.h"
 
 /* The number of checks within one request timeout. */
 #define INTERVALS       5
@@ -33,10 +34,23 @@ static int64_t interval_ns(const struct client *c)
     return (ms > INTERVAL_MS_MIN ? ms : INTERVAL_MS_MIN) * NS_PER_MS;
 }
 
+/* At most one interval, so that a request can still be retried in time. */
+void stall_set_slack(struct client *c, uint64_t ms)
+{
+    const uint64_t interval_ms = (uint64_t)(interval_ns(c) / NS_PER_MS);
+    ms = ms < EXTENSION_SLACK_MS_MAX ? ms : EXTENSION_SLACK_MS_MAX;
+    c->slack_ms = (int64_t)(ms < interval_ms ? ms : interval_ms);
+}
+
+static int64_t wait_ns(const struct client *c)
+{
+    return interval_ns(c) + c->slack_ms * NS_PER_MS;
+}
+
 static void check_after(struct client *c, int64_t since_ns)
 {
     c->stall_timer_is_set = true;
-    loop_timer_at(c->stall_timer, since_ns + interval_ns(c));
+    loop_timer_at(c->stall_timer, since_ns + wait_ns(c));
 }
 
 void stall_watch(struct client_request *r)
@@ -93,7 +107,7 @@ void stall_check(void *client)
         request_ns < keepalive_ns ? request_ns : keepalive_ns;
     if (since_ns == INT64_MAX || !channel_is_ready(&c->channel)) {
         stall_reset(c);
-    } else if (now_ns - since_ns < interval_ns(c)) {
+    } else if (now_ns - since_ns < wait_ns(c)) {
         stall_reset(c); /* the slow request has ended */
         check_after(c, since_ns);
     } else if (c->stall_probe.call.client != NULL) {

@@ -116,6 +116,7 @@ struct sim {
     size_t endpoints_count;
 
     size_t beats_count; /* this many native endpoints also send beats */
+    uint64_t slack_ms;  /* in their status */
     enum { SIM_BEATS_SENT, SIM_BEATS_HELD, SIM_BEATS_REFUSED } beats_fault;
     bool holds_responses; /* all but those of watches */
     unsigned member_changes;

@@ -104,6 +104,60 @@ TEST(beats, other_members_are_dialed_after_1600_ms_of_silence)
     end();
 }
 
+static void ignore_result(struct kv_call *call)
+{
+    (void)call;
+}
+
+static void begin_with_slack(uint64_t slack_ms)
+{
+    begin(3);
+    sim.slack_ms = slack_ms;
+    sim_run_for(2000 * MS);
+}
+
+TEST(beats, a_member_that_is_late_within_its_slack_keeps_its_client)
+{
+    begin_with_slack(1000);
+    const struct grpc_conn *newest = sim.newest;
+    struct kv_range range = {.call = {.done = ignore_result, .status = ST_IO},
+                             .spec.keys.key = sim_key(0)};
+    connection()->endpoint->hangs_ns = sim.now_ns + 1000 * MS;
+    kv_range(client_kv(client), &range);
+    sim_run_for(3000 * MS);
+    EXPECT_INT(range.call.status, ST_OK);
+    EXPECT(sim.newest == newest);
+    end();
+}
+
+TEST(beats, no_slack_delays_the_search_by_more_than_a_second)
+{
+    begin_with_slack(UINT64_MAX);
+    const struct grpc_conn *frozen = connection();
+    const struct grpc_conn *newest = sim.newest;
+    frozen->endpoint->hangs_ns = INT64_MAX;
+    sim_run_for(frozen->received_ns + 2590 * MS - sim.now_ns);
+    EXPECT(sim.newest == newest);
+    sim_run_for(20 * MS);
+    EXPECT(sim.newest != newest);
+    end();
+}
+
+TEST(beats, a_read_at_a_deaf_member_is_retried_in_time_despite_its_slack)
+{
+    begin_with_slack(1000);
+    struct kv_range range = {.call = {.done = ignore_result, .status = ST_IO},
+                             .spec.keys.key = sim_key(0)};
+    connection()->is_deaf = true;
+    kv_range(client_kv(client), &range);
+    for (int i = 0; i < 25; i++) {
+        sim_store_change();
+        sim_run_for(200 * MS);
+    }
+    EXPECT_INT(range.call.status, ST_OK);
+    end();
+}
+
 TEST(beats, a_beat_that_waits_behind_other_data_is_not_late)
 {
     begin(3);
@@ -121,11 +175,6 @@ TEST(beats, a_beat_that_waits_behind_other_data_is_not_late)
     EXPECT(sim.calls[SIM_STATUS] >= 10);
     EXPECT(sim.newest == newest);
     end();
-}
-
-static void ignore_result(struct kv_call *call)
-{
-    (void)call;
 }
 
 TEST(beats, a_read_that_waits_behind_other_data_stays_with_its_member)

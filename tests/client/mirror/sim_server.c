@@ -299,6 +299,7 @@ static void serve_other(const struct sim_stream *s, struct bytes request,
         wire_add_number(to, 3, 10);
     } else if (s->method == SIM_STATUS || s->method == SIM_BEATS) {
         wire_add_number(to, EXTENSION_MEMBERS_HASH, members_hash(s));
+        wire_add_number(to, EXTENSION_SLACK_MS, sim.slack_ms);
         wire_add_number(to, 4, has_leader(s));
         wire_add_number(to, EXTENSION, !sim.is_etcd);
         wire_add_number(to, EXTENSION_REQUEST_MAX, is_native(s) ? 1 << 20 : 0);

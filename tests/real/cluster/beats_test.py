@@ -3,6 +3,7 @@
 
 import contextlib
 import re
+import resource
 
 from harness import calls, group, h2, metrics, rig, tap
 from harness.ports import free_ports
@@ -48,6 +49,22 @@ def a_connection_gets_one_stream_and_only_changes_have_content(base):
             c.send(h2.frame(h2.RST_STREAM, 0, first, bytes(4)))
             expect(next_beat(c, open_stream(c, EACH_SECOND)), "a stream after the first has ended")
             expect_equal(server.stop(), 0, "the stop beside an open stream")
+
+
+@test(limit=120)
+def a_member_asks_for_slack_only_beyond_a_thousand_mounts(base):
+    slack_100_ms = b"\xa8\x47\x64"  # field 1141
+    resource.setrlimit(resource.RLIMIT_NOFILE, resource.getrlimit(resource.RLIMIT_NOFILE)[1:] * 2)
+    if resource.getrlimit(resource.RLIMIT_NOFILE)[0] < 4096:
+        raise tap.Skip("needs 4,096 open files")
+    with contextlib.closing(Server(base)) as server, contextlib.ExitStack() as stack:
+        def status_beside(count):
+            others = [stack.enter_context(contextlib.closing(h2.Connection(server.port))) for _ in range(count)]
+            return [next_beat(*pair) for pair in [(c, open_stream(c, EACH_SECOND)) for c in others]][-1]
+
+        server.start()
+        expect(slack_100_ms not in status_beside(1000), "1,000 mounts have slack")
+        expect(slack_100_ms in status_beside(200), "1,200 mounts have none")
 
 
 @test(limit=60)
