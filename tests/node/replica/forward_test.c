@@ -25,15 +25,23 @@ static void follow(struct rig *r)
     (void)rig_sent(r);
 }
 
-/* Runs that many ticks, with heartbeats from the leader. */
-static void pass(struct rig *r, int ticks)
+/* Runs that many ticks, with heartbeats from the leader. Those of 0.10.0 never
+ * say that it takes all proposals. */
+static void hear_heartbeats(struct rig *r, int ticks, bool takes_all)
 {
     for (int i = 0; i < ticks; i++) {
         (void)rig_sent(r);
         rig_pass(r, 1);
-        rig_hear(r, (struct raft_message){
-                        .type = RAFT_MSG_HEARTBEAT, .from = 8, .term = 1});
+        rig_hear(r, (struct raft_message){.type = RAFT_MSG_HEARTBEAT,
+                                          .from = 8,
+                                          .term = 1,
+                                          .reject = takes_all});
     }
+}
+
+static void pass(struct rig *r, int ticks)
+{
+    hear_heartbeats(r, ticks, true);
 }
 
 #define HEARD "to 8: MsgHeartbeatResp index 0 commit 0\n"
@@ -306,45 +314,32 @@ TEST(forward, a_burst_is_resent_soon_to_a_near_leader)
     rig_end(&r);
 }
 
-static uint64_t unsent_bytes;
-
-static uint64_t backlog(void *host, uint64_t member)
-{
-    (void)host;
-    (void)member;
-    return unsent_bytes;
-}
-
-/* Returns whether a distant follower resends a large write after 1.5 s. */
-static bool resends_soon(bool is_idle_at_leader, uint64_t unsent)
+/* Returns whether a distant follower resends large writes after 1.5 s, as
+ * 0.10.0 does, if that many heartbeats have left room for a drop. */
+static bool resends_soon(size_t writes, int64_t queueing_ms, int doubts)
 {
     struct rig r;
-    struct rig_put burst[1];
+    struct rig_put burst[2];
     follow(&r);
     r.replica->options.round_trip_ns = round_trip_ns;
-    r.replica->options.backlog = backlog;
     distance_ns = 80 * MS;
-    queueing_ns = MS;
-    unsent_bytes = unsent;
-    put_burst(&r, burst, count_of(burst), 1000000);
-    for (int i = 0; i < 15; i++) {
-        (void)rig_sent(&r);
-        rig_pass(&r, 1);
-        rig_hear(&r, (struct raft_message){.type = RAFT_MSG_HEARTBEAT,
-                                           .from = 8,
-                                           .term = 1,
-                                           .reject = is_idle_at_leader});
-    }
+    queueing_ns = queueing_ms * MS;
+    hear_heartbeats(&r, 1, false); /* a drop before the writes does not count */
+    put_burst(&r, burst, writes, 1000000);
+    hear_heartbeats(&r, doubts, false);
+    pass(&r, 15 - doubts);
     const bool is_resent = strstr(rig_sent(&r), "MsgProp") != NULL;
     rig_end(&r);
     return is_resent;
 }
 
-TEST(forward, a_large_write_is_resent_soon_on_an_idle_link)
+TEST(forward, a_large_write_is_resent_soon_if_the_leader_may_have_dropped_it)
 {
-    EXPECT(resends_soon(true, 0));
-    EXPECT(!resends_soon(false, 0));
-    EXPECT(!resends_soon(true, 500000));
+    EXPECT(!resends_soon(1, 1, 0));
+    EXPECT(resends_soon(1, 1, 15)); /* a leader of 0.10.0 */
+    EXPECT(resends_soon(2, 1, 15));
+    EXPECT(resends_soon(1, 20, 2)); /* beside other traffic */
+    EXPECT(!resends_soon(2, 20, 2));
 }
 
 TEST(forward, a_burst_of_small_writes_waits_too)
@@ -443,6 +438,36 @@ TEST(forward, a_leader_that_kept_its_place_takes_what_it_refused)
     EXPECT_TEXT(rig_trace(&r), "");
     rig_hear(&r, m);
     EXPECT_INT(last_index(&r), 3);
+    rig_end(&r);
+}
+
+static bool says_that_it_takes_all(struct rig *r)
+{
+    struct raft_message m = {.type = RAFT_MSG_HEARTBEAT, .to = 8};
+    replica_note_sending(r->replica, &m);
+    return m.reject;
+}
+
+TEST(forward, heartbeats_report_a_dropped_proposal_for_an_election_timeout)
+{
+    struct rig r;
+    struct rig_put own;
+    begin(&r);
+    rig_elect(&r);
+    rig_put(&r, &own, "/own", "1"); /* member 8 never acknowledges it */
+    rig_hear(&r, proposal(&r, 4, 1));
+    rig_hear(&r, proposal(&r, 4, 1)); /* a duplicate is not lost */
+    EXPECT(says_that_it_takes_all(&r));
+    raft_transfer_leader(r.replica->raft, 9);
+    rig_hear(&r, proposal(&r, 5, 1));
+    for (unsigned i = 0; i < r.replica->options.election_ticks; i++) {
+        EXPECT(!says_that_it_takes_all(&r));
+        rig_hear(&r, (struct raft_message){.type = RAFT_MSG_HEARTBEAT_RESPONSE,
+                                           .from = 8,
+                                           .term = 1});
+        rig_pass(&r, 1);
+    }
+    EXPECT(says_that_it_takes_all(&r));
     rig_end(&r);
 }
 
