@@ -68,11 +68,15 @@ def a_join_switches_to_format_8_once_it_needs_to_and_all_members_can(_):
     upgrade(n2)
     n1.write("cluster/k", "v")
     expect_equal(restore_with(old, n1, "--compact")[0], 0, "0.10.0's restore before the switch")
+    tap.wait_until(lambda: "would switch to data format 8" in n2.log(), 30, "the warning before the switch")
+    expect("uses data format 8" not in n1.log(), "the switch was logged too early")
     for machine, token in ((first, single), (second, counted)):
         machine.set_up("join", n1.address, token, "--mount-only")
     for number in range(3):  # beyond the reserve of format 7
         expect(grant(n2, 100000, count + number), "a permission was refused after the switch")
     expect_equal(names(n2), ["first", "n1", "n2", "second"])
+    tap.wait_until(lambda: "uses data format 8" in n1.log(), 30, "the switch in the log")
+    expect_equal(n1.log().count("data format 8"), 2, "lines about the format")
     contains(restore_with(old, n1, "--compact")[1], "store format 8")
     contains(restore_with(old, n1)[1], "list of users and roles is invalid")
 
