@@ -1,0 +1,393 @@
+#!/usr/bin/env python3
+"""A cluster of the previous release with real services is upgraded, taken back, upgraded again and taken back again,
+while every machine writes. The steps are those of UPGRADE.md for the static program. The output is a transcript."""
+
+import concurrent.futures
+import contextlib
+import dataclasses
+import http.client
+import pathlib
+import re
+import shlex
+import threading
+import time
+
+from harness import machine_writers, release, rig, tap
+from harness.tap import expect, expect_equal
+
+import entry
+import machine_disk
+from fleet import OTHERS_NUMBER, Fleet, Settings, wires
+from system_image import Image
+
+SERVICES = dataclasses.replace(entry.read("nginx"), title="several", packages="nginx redis-server haproxy")
+PATIENCE = 60
+LIMIT = 900
+AVAILABLE = " --mount-options consistency=available"
+CACHED = " --mount-options cache_dir=/var/cache/keelfs"
+FRONTEND = """frontend test
+    bind :8081
+    http-request return status 200 content-type text/plain file /var/lib/pool if { path /pool }
+    http-request return status %d content-type text/plain string %s
+"""
+AGENT = """keelfs agent add haproxy --directory /etc/haproxy --install files --check 'haproxy -c -f /etc/haproxy/haproxy.cfg' \
+--reload 'systemctl reload-or-restart haproxy' --health 'curl -fsS -o /dev/null localhost:8081' --grace 3s"""
+REGISTRATION = "KEY=/services/web/{0}\nVALUE={0}:80\nHEALTH=curl -fs http://localhost/\nFALL=3\n"
+RENDERING = "PREFIX=/services/web/\nTO=/var/lib/pool\nEACH={name} {value}\nRELOAD=systemctl reload-or-restart haproxy\n"
+ELECTION = "keelfs-leader@redis-server"
+BACK = "systemctl try-restart keelfs-{agent,guard,leader,register,render,share}@'*'"
+OUTDATED = "for p in /proc/[0-9]*; do [[ $(readlink $p/exe) != *'keelfs (deleted)' ]] || cat $p/cgroup; done"
+options = None
+
+
+def say(m, script):
+    status, output = m.attempt(script)
+    tap.note("%s$ %s\n%s" % (m.name, script, output))
+    expect(status == 0, "%s: '%s' ended with %d" % (m.name, script, status))
+    return output
+
+
+def until(what, look, wanted=True):
+    """Waits until look() returns the wanted value."""
+    try:
+        tap.wait_until(lambda: look() == wanted, PATIENCE, what, pause=0.3)
+    except tap.Failure:
+        expect_equal(look(), wanted, what)
+
+
+def eventually(m, script):
+    try:
+        tap.wait_until(lambda: m.attempt(script)[0] == 0, PATIENCE, script, pause=0.5)
+    except tap.Failure:
+        say(m, script)
+
+
+def fetch(m, port, path="/"):
+    with contextlib.closing(http.client.HTTPConnection(m.address, port, timeout=PATIENCE)) as connection:
+        try:
+            connection.request("GET", path)
+            return connection.getresponse().read().decode()
+        except (OSError, http.client.HTTPException) as error:
+            return repr(error)
+
+
+def has_redis(m):
+    try:
+        return bool(pathlib.Path(m.group, "system.slice/redis-server.service/cgroup.procs").read_text())
+    except OSError:
+        return False
+
+
+def is_old(m):
+    return m.must("keelfs version").split()[2] == release.PREVIOUS
+
+
+def at_once(*calls):
+    with concurrent.futures.ThreadPoolExecutor(len(calls)) as pool:
+        return [future.result() for future in [pool.submit(*call) for call in calls]]
+
+
+class Site:
+    """Three members and a mount-only machine. Backups are restored on a spare machine."""
+
+    def __init__(self, stack, base, previous):
+        settings = Settings(previous, Image(), machines=5, equal_ids=True)
+        settings.image.provide([SERVICES])
+        self.began = time.monotonic()
+        fleet = Fleet(stack, SERVICES, settings, lambda text: None)
+        *self.all, self.spare = fleet.machines
+        *self.members, self.web = self.n1, self.n2, self.n3, _ = self.all
+        self.number, self.words, self.faults = OTHERS_NUMBER, 0, set()
+        self.has_redis_share, self.clients = False, 100
+        stack.push(self.explain)
+        current = pathlib.Path(machine_disk.pack_program(rig.keelfs(), base + "/program"))
+        for n, m in enumerate(fleet.machines, 1):
+            m.address = wires.Wires.address(n)
+            m.put("/root/new/keelfs", (current / "keelfs").read_bytes())
+            m.must("chmod +x /root/new/keelfs; mkdir /root/old; ln -s /keelfs /root/old/")
+            for library in current.glob("opt/host/*"):
+                if not pathlib.Path("/proc/%s/root/opt/host" % m.first, library.name).exists():
+                    m.put("/opt/host/" + library.name, library.read_bytes())
+        self.spare.must("systemctl stop nginx redis-server haproxy")
+        self.stage("set up by the manual of " + release.PREVIOUS)
+        self.form_cluster()
+        self.furnish(self.n1)
+        at_once(*[(self.furnish, m) for m in self.all[1:]])
+        self.edit(self.n1)
+        self.deploy(self.n1)
+        self.ended = threading.Event()
+        observer = threading.Thread(target=self.observe)
+        observer.start()
+        stack.callback(observer.join)
+        stack.callback(self.ended.set)
+
+    def stage(self, title):
+        tap.note("=== %.0f s: %s" % (time.monotonic() - self.began, title))
+
+    def explain(self, failure, *_):
+        for m in self.all if failure else ():
+            m.run("keelfs status; journalctl -q -n 120 -o short-precise", any_status=True, say=True)
+
+    def form_cluster(self):
+        n1 = self.n1
+        for m in self.members:
+            m.put("/etc/default/keelfs", "KEELFS_BACKUP_INTERVAL=10s\nKEELFS_BACKUP_KEEP=3\n")
+        output = say(n1, "/root/old/keelfs init --address " + n1.address + AVAILABLE)
+        self.spare.put("/root/recovery.key", re.search(r"keelfs-recovery-\S+", output)[0] + "\n")
+        for m, join in zip(self.members[1:], re.findall(r"keelfs join .*", output), strict=True):
+            say(m, "/root/old/%s --address %s%s" % (join, m.address, AVAILABLE))
+        token = re.search(r"keelfs1-\S+", say(n1, "keelfs token create --mount-only"))[0]
+        say(self.web, "/root/old/keelfs join --mount-only %s:2381 %s%s" % (n1.address, token, CACHED))
+        say(n1, "keelfs cert issue team /cluster/team-tls --prefix /team/ && keelfs user add ops:secret && "
+                "keelfs role add ops && keelfs role grant-permission ops read /team/ --prefix && keelfs user grant-role ops ops")
+        say(n1, "echo first >/cluster/diary && cat /cluster/.keelfs/revision >/cluster/first && echo second >/cluster/diary")
+
+    def furnish(self, m):
+        m.put("/etc/keelfs/leader/redis-server.env", "HEALTH=redis-cli -e ping\n")
+        m.put("/etc/keelfs/register/nginx.env", REGISTRATION.format(m.name))
+        m.put("/etc/keelfs/render/web.env", RENDERING)
+        m.must("ln -s /usr/local/bin/keelfs /usr/bin/")  # for the writers' checks
+        m.must("cp -a /etc/haproxy /root/draft; cp /etc/haproxy/haproxy.cfg /root; echo >/var/lib/pool")
+        say(m, "rm -f /etc/systemd/system/*.target.wants/redis-server.service && systemctl -q enable --now "
+               "keelfs-share@nginx %s keelfs-register@nginx keelfs-render@web" % ELECTION)
+        say(m, AGENT)
+        machine_writers.start_writers(m)
+
+    def observe(self):
+        """At no moment may Redis run twice, or an nginx be down or run on its local files."""
+        while not self.ended.wait(0.2):
+            if sum(map(has_redis, self.all)) > 1:
+                self.faults.add("Redis ran twice")
+            for m in self.all:
+                answer = fetch(m, 8080)
+                if not (answer.isdigit() and int(answer) > OTHERS_NUMBER):
+                    self.faults.add("%s: nginx on %s answered %s" % (time.strftime("%T"), m.name, answer))
+
+    def word(self):
+        self.words += 1
+        return "word%d" % self.words
+
+    # --- the features, as machine `m` uses them ---
+
+    def expect_nginx(self, number):
+        until("the numbers of nginx", lambda: {fetch(m, 8080) for m in self.all}, {str(number)})
+
+    def edit(self, m):
+        self.number += 1
+        say(m, "edit %d" % self.number)
+        self.expect_nginx(self.number)
+
+    def share(self, m, other):
+        before = fetch(m, 8080)
+        self.edit(m)
+        change = say(other, "keelfs changes /cluster/etc/nginx/conf.d --limit 1").split()[0]
+        say(other, "keelfs undo /cluster/etc/nginx %s --yes" % change)
+        self.expect_nginx(before)
+
+    def leader(self):
+        until("the machines with Redis", lambda: sum(map(has_redis, self.all)), 1)
+        m, = filter(has_redis, self.all)
+        eventually(m, "redis-cli -e ping")
+        return m
+
+    def redis_clients(self):
+        return [m.attempt("redis-cli config get maxclients | tail -1")[1] for m in filter(has_redis, self.all)]
+
+    def election(self, m, _):
+        if self.has_redis_share:
+            self.clients += 1
+            say(m, "echo maxclients %d >>/etc/redis/redis.conf" % self.clients)
+            until("the setting of Redis", self.redis_clients, [str(self.clients)])
+        first = self.leader()
+        say(first, "systemctl restart " + ELECTION)
+        expect(self.leader() is not first, "Redis stayed on " + first.name)
+        listing = "keelfs get --prefix /leaders/redis-server/ --print-value-only"
+        until("the candidates", lambda: sorted(m.must(listing).split()), [each.name for each in self.all])
+
+    def deploy(self, m, status=200):
+        word = self.word()
+        m.must("{ cat /root/haproxy.cfg; echo %s; } >/root/draft/haproxy.cfg" % shlex.quote(FRONTEND % (status, word)))
+        say(m, "! " * (status != 200) + "keelfs deploy haproxy /root/draft --wait 1s")
+        self.deployed = word if status == 200 else self.deployed
+        until("the release of haproxy", lambda: {fetch(m, 8081) for m in self.all}, {self.deployed})
+
+    def deployment(self, m, other):
+        self.deploy(m)
+        if is_old(m) != is_old(other):
+            self.deploy(other, 500)
+
+    def discovery(self, m, _):
+        def listed():
+            return {tuple(fetch(m, 8081, "/pool").split()[::2]) for m in self.all}
+        say(m, "systemctl stop keelfs-register@nginx")
+        until("the rendered files", listed, {tuple(each.name for each in self.all if each is not m)})
+        say(m, "systemctl start keelfs-register@nginx")
+        until("the rendered files", listed, {tuple(each.name for each in self.all)})
+
+    def users(self, m, other):
+        word = self.word()
+        client = "keelfs --endpoints https://%s:2379 --cacert /cluster/team-tls/ca.crt" % self.n2.address
+        team = client + " --cert /cluster/team-tls/client.crt --key /cluster/team-tls/client.key"
+        m.must("{0} put /team/word {1} && {0} put /other 1 2>&1 | grep 'permission denied'".format(team, word))
+        other.must("%s --user ops:secret get /team/word | grep -x %s" % (team, word))
+
+    def history(self, m, _):
+        expect_equal(m.must("cat /cluster/.keelfs/at/$(</cluster/first)/diary /cluster/diary"), "first\nsecond")
+
+    def locking(self, m, other):
+        m.run("set -e; exec 9>>/cluster/lock; flock -w 30 9; sleep 1d &>/dev/null & echo $! >/run/holder")
+        other.must("flock -n -E 7 /cluster/lock true; [ $? = 7 ]")
+        m.must("kill $(</run/holder)")
+        other.must("flock -w 30 /cluster/lock true")
+
+    def backup(self, m, other):
+        """The program of `other` restores the next backup of `m`, or of a member."""
+        m, word, spare = m if m in self.members else self.n1, self.word(), self.spare
+        m.must("echo %s >/cluster/saved" % word)
+        revision = m.must("cat /cluster/.keelfs/revision")
+        eventually(m, "cp $(ls /var/backups/keelfs/*Z.snapshot | tail -1) /root/backup && "
+                      "(($(keelfs snapshot status /root/backup | cut -d, -f2) >= %s))" % revision)
+        spare.put("/root/backup", pathlib.Path("/proc/%s/root/root/backup" % m.first).read_bytes())
+        program = "/root/%s/keelfs" % ("old" if is_old(other) else "new")
+        spare.must("{0} install && {0} restore /root/backup --recovery-key-file /root/recovery.key --ignore-old-members "
+                   "--address {1}".format(program, spare.address))
+        spare.must("grep -x %s /cluster/saved && keelfs user get ops && test -s /cluster/etc/nginx/nginx.conf" % word)
+        self.history(spare, None)
+        spare.must("keelfs leave --force && rm -rf /var/backups/keelfs /var/lib/keelfs.left-*")
+
+    def use(self, *pairs):
+        def run(feature):
+            for pair in pairs:
+                feature(*pair)
+            tap.note("%.0f s: %s works" % (time.monotonic() - self.began, feature.__name__))
+        at_once(*[(run, feature) for feature in (self.share, self.election, self.deployment, self.discovery, self.users,
+                                                 self.history, self.locking, self.backup)])
+
+    def expect_no_warning(self):
+        """The previous release has none either."""
+        at_once(*[(until, "the warnings on " + m.name, m.warnings, {}) for m in self.all])
+        for m in self.all:
+            m.must("! systemctl --failed | grep -E 'keelfs|nginx|redis|haproxy'")
+
+    def check(self, title, *pairs):
+        self.stage(title)
+        self.use(*pairs)
+        self.expect_no_warning()
+        say(self.n1, "keelfs status")
+        machine_writers.await_writes(self)
+        machine_writers.expect_all_writes(self)
+        expect_equal(self.faults, set(), "what was observed meanwhile")
+
+    # --- UPGRADE.md ---
+
+    def install(self, m, which):
+        """Returns the units that the command names for a restart, apart from the member or mount."""
+        machine_writers.await_writes(self)
+        output = say(m, "/root/%s/keelfs install" % which)
+        say(m, "systemctl restart " + ("keelfs" if m in self.members else "keelfs-mount"))
+        eventually(m, "keelfs status")
+        return re.findall(r"systemctl restart (keelfs-\w+@\S+)", output)
+
+    def restart_units(self, m, units):
+        say(m, "systemctl restart " + " ".join(units))
+
+    def expect_programs(self):
+        """No process may be left from the other release."""
+        for m in self.all:
+            until("the outdated processes on " + m.name, lambda: m.must(OUTDATED), "")
+            if not is_old(m):  # the previous release's share is a script
+                say(m, "! keelfs install | grep restart")
+        version = self.n1.must("keelfs version").split()[2]
+        eventually(self.n1, "[[ $(keelfs status | grep -cE ' up +%s ') == 4 ]]" % version)
+
+
+def upgrade_each_machine_whole(s):
+    s.stage("upgrade")
+    say(s.n1, "keelfs snapshot save /var/backups/before-upgrade.db")
+    for m in s.all:
+        s.restart_units(m, s.install(m, "new"))
+        if m is s.n2:
+            s.check("two members are new", (s.n2, s.n3), (s.web, s.n1))
+    s.expect_programs()
+    for m in s.all:  # the changelog's step
+        say(m, "keelfs share nginx")
+
+
+def upgrade_the_units_last(s):
+    s.stage("upgrade again")
+    units = {m: s.install(m, "new") for m in s.members}
+    s.check("the members are new, and their other units are old", (s.n3, s.web))
+    units[s.web] = s.install(s.web, "new")
+    for m in sorted(s.all, key=has_redis):
+        s.restart_units(m, [unit for unit in units[m] if "share" not in unit])
+        say(m, "keelfs share nginx")  # the changelog offers this in place of a restart
+    s.expect_programs()
+
+
+def go_back(s):
+    s.stage("go back")
+    for m in s.all:
+        for name in ["nginx"] + ["redis"] * s.has_redis_share:
+            say(m, "keelfs share %s --owners numbers --yes" % name)
+        say(m, r"sed -i '/^\(units\|interval\):/d' /etc/keelfs/agent/*.yaml")
+        say(m, 'sed -i "s/[$]HOSTNAME/$HOSTNAME/" /etc/keelfs/register/*.env')
+    for m in s.all:
+        s.install(m, "old")
+        say(m, BACK)
+        if m is s.n2 and s.has_redis_share:
+            s.check("two members are old, and the others still try each change", (s.web, s.n1))
+    s.expect_programs()
+
+
+def use_new_commands(s):
+    s.stage("the new commands")
+    for m in s.all:
+        say(m, "keelfs share nginx --check 'nginx -t' && keelfs share redis --yes")
+        say(m, "keelfs enable election redis-server --health 'redis-cli -e ping'")
+        say(m, "keelfs enable registration nginx '/services/web/$HOSTNAME' '$HOSTNAME:80'")
+        say(m, "keelfs enable rendering web /services/web/ --reload 'systemctl try-reload-or-restart haproxy'")
+        say(m, AGENT + " --units haproxy --interval 3s")
+    s.has_redis_share = True
+    expect(re.search(r"/leaders/redis-server.*\b%s\b" % s.leader().name, say(s.n2, "keelfs locks")), "locks omits the leader")
+    eventually(s.n3, "keelfs status --everywhere")
+
+
+def reboot(s):
+    s.stage("boot with what the newer release has left")
+    s.ended.set()
+    for m in s.n3, s.web:
+        m.must("systemctl stop " + machine_writers.WRITERS)
+        m.shut_down()
+        m.boot()
+        eventually(m, "systemctl is-system-running")
+    s.use((s.n3, s.web))
+    s.expect_no_warning()
+    machine_writers.expect_all_writes(s)
+
+
+@tap.test(limit=LIMIT, soak="boots machines")
+def real_services_survive_upgrades_and_going_back(base):
+    with contextlib.ExitStack() as stack:
+        s = Site(stack, base, options.previous or release.build())
+        s.check("the previous release", (s.web, s.n2))
+        upgrade_each_machine_whole(s)
+        s.check("upgraded", (s.n3, s.web))
+        go_back(s)
+        s.check("taken back", (s.n1, s.n3))
+        upgrade_the_units_last(s)
+        use_new_commands(s)
+        s.check("upgraded again", (s.web, s.n1))
+        go_back(s)
+        s.check("taken back after the new commands", (s.n2, s.web))
+        reboot(s)
+
+
+def surroundings(parsed):
+    global options
+    options = parsed
+    return rig.NoNode()
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, surroundings,
+             lambda parser: parser.add_argument("--previous", help="that release's program (default: build it)"))
