@@ -32,23 +32,13 @@ void beats_check(void *client)
     }
 }
 
-/* Beats continue on a connection that has run out of stream IDs, or on which
- * nothing reaches the member, and they keep keepalive pings from being sent. */
-static bool carries_requests(const struct client *c)
-{
-    const bool is_poll_lost =
-        c->probe.call.client != NULL &&
-        loop_now_ns() - c->probe_ns > c->options.keepalive_ms * NS_PER_MS;
-    return channel_is_open(&c->channel) && !is_poll_lost;
-}
-
 /* An empty beat repeats the previous one. */
 static void beat_received(struct grpc_client_call *call, struct bytes message)
 {
     struct client *c = container_of(call, struct client, beats.stream.call);
     struct channel_call *q = &c->beats.stream;
-    if (!carries_requests(c)) {
-        channel_next(&c->channel);
+    if (!channel_is_open(&c->channel)) {
+        channel_next(&c->channel); /* it has run out of stream IDs */
         return;
     }
     if (message.size > 0) {
@@ -92,14 +82,13 @@ bool beats_expect(struct client *c)
 {
     const int64_t status_ms = stall_status_ms(c);
     const int64_t members_ms = channel_members_ms(&c->channel);
-    const int64_t seconds =
-        (members_ms < status_ms ? members_ms : status_ms) / 1000;
+    const int64_t ms = members_ms < status_ms ? members_ms : status_ms;
+    const int64_t seconds = c->status_members_hash != 0 ? ms / 1000 : 0;
     if (seconds != c->beats.seconds) {
         beats_reset(c); /* the number of endpoints has changed */
         c->beats.seconds = seconds;
     }
-    const bool are_offered =
-        c->status_members_hash != 0 && !c->is_proxied && !c->beats.are_refused;
+    const bool are_offered = !c->is_proxied && !c->beats.are_refused;
     if (!is_open(c) && are_offered && seconds > 0 &&
         channel_is_open(&c->channel)) {
         open_stream(c);

@@ -77,6 +77,7 @@ static void reply_came(struct grpc_client_call *call, struct bytes message)
     struct client_request *r = container_of(call, struct client_request, call);
     buf_clear(&r->reply);
     buf_append(&r->reply, message);
+    r->client->response_bytes += message.size;
 }
 
 static void call_ended(struct grpc_client_call *call,
@@ -324,7 +325,6 @@ void requests_expire(void *client)
             requests_recall(c);
         } else if (suspect) {
             member_suspect(c); /* alive, but no answer */
-            member_refresh(c); /* if there is no other, a poll tests the link */
         }
     }
     set_deadline_timer(c);

@@ -4,9 +4,9 @@
  * large, and a new connection makes a mirror verify its copy. So when a request
  * has waited for a fifth of the timeout, the client requests the member's
  * status. It switches if no status arrives within another fifth, or if two in a
- * row report no leader. It stays during a download, because the status then
- * only waits behind that. Beats (beats.c) are no reason to stay: they also come
- * from a member that receives nothing.
+ * row report no leader. It stays while responses are arriving, because the
+ * status then only waits behind them. Events and beats (beats.c) are no reason
+ * to stay: they also come from a member that receives nothing.
  *
  * A member whose disk has stalled still responds, and a client that only
  * watches has no request that could be slow.  So the status also arrives
@@ -23,8 +23,8 @@
 #define INTERVALS       5
 #define INTERVAL_MS_MIN 100
 #define STRIKES_MAX     2
-/* More than beats and a few events bring between two checks. */
-#define DOWNLOAD_BYTES_MIN 2048
+/* Slack leaves a request this long for its retry at another member. */
+#define RETRY_MS 1000
 /* The search for a better member restarts after this time. */
 #define SEARCH_NS (5000 * NS_PER_MS)
 
@@ -34,12 +34,14 @@ static int64_t interval_ns(const struct client *c)
     return (ms > INTERVAL_MS_MIN ? ms : INTERVAL_MS_MIN) * NS_PER_MS;
 }
 
-/* At most one interval, so that a request can still be retried in time. */
+/* A member is left after two waits. A short timeout has no room for slack. */
 void stall_set_slack(struct client *c, uint64_t ms)
 {
-    const uint64_t interval_ms = (uint64_t)(interval_ns(c) / NS_PER_MS);
-    ms = ms < EXTENSION_SLACK_MS_MAX ? ms : EXTENSION_SLACK_MS_MAX;
-    c->slack_ms = (int64_t)(ms < interval_ms ? ms : interval_ms);
+    const int64_t room_ms =
+        (c->options.request_ms - RETRY_MS) / 2 - interval_ns(c) / NS_PER_MS;
+    const int64_t wanted_ms =
+        ms < EXTENSION_SLACK_MS_MAX ? (int64_t)ms : EXTENSION_SLACK_MS_MAX;
+    c->slack_ms = room_ms < 0 ? 0 : room_ms < wanted_ms ? room_ms : wanted_ms;
 }
 
 static int64_t wait_ns(const struct client *c)
@@ -85,6 +87,16 @@ static int64_t oldest_ns(struct client *c, struct list *requests)
     return INT64_MAX;
 }
 
+/* Returns a number that changes when part of a response arrives. */
+static uint64_t response_bytes(struct client *c)
+{
+    uint64_t bytes = c->response_bytes;
+    list_each (link, &c->sent) {
+        bytes += container_of(link, struct client_request, link)->call.in.size;
+    }
+    return bytes;
+}
+
 static void probe_ended(struct channel_call *q)
 {
     struct client *c = container_of(q, struct client, stall_probe);
@@ -112,14 +124,14 @@ void stall_check(void *client)
         check_after(c, since_ns);
     } else if (c->stall_probe.call.client != NULL) {
         const uint64_t before = c->stall_bytes;
-        c->stall_bytes = channel_received_bytes(&c->channel);
+        c->stall_bytes = response_bytes(c);
         check_after(c, now_ns);
-        if (c->stall_bytes - before < DOWNLOAD_BYTES_MIN) {
+        if (c->stall_bytes == before) {
             member_suspect(c);
         }
     } else {
         check_after(c, now_ns);
-        c->stall_bytes = channel_received_bytes(&c->channel);
+        c->stall_bytes = response_bytes(c);
         c->stall_probe.done = probe_ended;
         status_request(c, &c->stall_probe, 0);
     }

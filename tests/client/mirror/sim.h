@@ -24,6 +24,7 @@
 /* The number of keys mirrored by seeds that do not mirror all of them. */
 #define SIM_KEYS_OF_PART  20
 #define SIM_ENDPOINTS_MAX 3
+#define SIM_THIN_BYTES_S  8000
 #define SIM_STATES_MAX    16384
 #define SIM_WRITES_MAX    4096
 #define SIM_WATCHERS_MAX  8
@@ -65,7 +66,6 @@ struct grpc_conn {
     bool has_eof; /* EOF follows the bytes in to_client */
     bool was_heard, was_pinged;
     int64_t received_ns;
-    uint64_t received_bytes;
 };
 
 enum sim_method {
@@ -118,7 +118,7 @@ struct sim {
     size_t beats_count; /* this many native endpoints also send beats */
     uint64_t slack_ms;  /* in their status */
     enum { SIM_BEATS_SENT, SIM_BEATS_HELD, SIM_BEATS_REFUSED } beats_fault;
-    bool holds_responses; /* all but those of watches */
+    bool is_thin; /* the first range takes 4 s to arrive */
     unsigned member_changes;
     unsigned calls[SIM_METHODS]; /* the requests that were served */
 

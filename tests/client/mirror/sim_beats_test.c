@@ -19,7 +19,8 @@ static void ignore_end(struct kv_watch *w, enum status why, int64_t revision)
 }
 
 /* Connects to one of the members. The counts of calls then begin at 0. */
-static void begin_with(size_t members_count, size_t beats_count)
+static void begin_with(size_t members_count, size_t beats_count,
+                       int64_t request_ms)
 {
     static const char *const endpoints[] = {"0", "1", "2"};
     struct fault fault;
@@ -34,7 +35,7 @@ static void begin_with(size_t members_count, size_t beats_count)
     sim_store_begin();
     const struct client_options options = {.endpoints = endpoints,
                                            .endpoints_count = members_count,
-                                           .request_ms = 5000};
+                                           .request_ms = request_ms};
     must(client_new(sim_loop(), &options, &client, &fault) == ST_OK);
     watch = (struct kv_watch){.keys = {sim_key(0), {(const uint8_t *)"", 1}},
                               .on_events = ignore_events,
@@ -46,7 +47,7 @@ static void begin_with(size_t members_count, size_t beats_count)
 
 static void begin(size_t beats_count)
 {
-    begin_with(3, beats_count);
+    begin_with(3, beats_count, 5000);
 }
 
 static void end(void)
@@ -158,6 +159,21 @@ TEST(beats, a_read_at_a_deaf_member_is_retried_in_time_despite_its_slack)
     end();
 }
 
+TEST(beats, a_short_timeout_leaves_no_room_for_slack)
+{
+    begin_with(3, 3, 1000);
+    sim.slack_ms = 1000;
+    sim_run_for(2000 * MS);
+    const struct grpc_conn *newest = sim.newest;
+    struct kv_range range = {.call.done = ignore_result,
+                             .spec.keys.key = sim_key(0)};
+    connection()->endpoint->hangs_ns = INT64_MAX;
+    kv_range(client_kv(client), &range);
+    sim_run_for(410 * MS); /* two fifths of the timeout, as in 0.10.0 */
+    EXPECT(sim.newest != newest);
+    end();
+}
+
 TEST(beats, a_beat_that_waits_behind_other_data_is_not_late)
 {
     begin(3);
@@ -177,24 +193,17 @@ TEST(beats, a_beat_that_waits_behind_other_data_is_not_late)
     end();
 }
 
-TEST(beats, a_read_that_waits_behind_other_data_stays_with_its_member)
+TEST(beats, a_slow_download_stays_with_its_member)
 {
     begin(3);
     const struct grpc_conn *newest = sim.newest;
-    /* An HTTP/2 frame of an unknown type, which the client skips. */
-    static const uint8_t download[9 + 4096] = {0, 4096 >> 8, 0, 0x7f};
     struct kv_range range = {.call = {.done = ignore_result, .status = ST_IO},
                              .spec.keys.key = sim_key(0)};
-    sim.holds_responses = true;
+    sim.is_thin = true;
     kv_range(client_kv(client), &range);
-    for (int i = 0; i < 20; i++) {
-        buf_append(&connection()->to_client,
-                   (struct bytes){download, sizeof download});
-        sim_store_change();
-        sim_run_for(200 * MS);
-    }
-    sim.holds_responses = false;
-    sim_run_for(1000 * MS);
+    sim_run_for(3000 * MS);
+    EXPECT_INT(range.call.status, ST_IO); /* it has not ended */
+    sim_run_for(2000 * MS);
     EXPECT_INT(range.call.status, ST_OK);
     EXPECT(sim.newest == newest);
     end();
@@ -207,25 +216,23 @@ TEST(beats, a_member_that_sends_but_receives_nothing_is_left_in_time)
                              .spec.keys.key = sim_key(0)};
     connection()->is_deaf = true;
     kv_range(client_kv(client), &range);
-    for (int i = 0; i < 20; i++) {
+    for (int i = 0; i < 800; i++) {
         sim_store_change();
-        sim_run_for(200 * MS);
+        sim_run_for(5 * MS);
     }
     EXPECT_INT(range.call.status, ST_OK);
     end();
 }
 
-TEST(beats, the_only_member_is_dialed_again_if_it_receives_nothing)
+TEST(beats, an_idle_client_dials_its_only_member_again_if_that_receives_nothing)
 {
-    begin_with(1, 1);
-    struct kv_range range = {.call.done = ignore_result,
+    begin_with(1, 1, 5000);
+    struct kv_range range = {.call = {.done = ignore_result, .status = ST_IO},
                              .spec.keys.key = sim_key(0)};
     connection()->is_deaf = true;
+    sim_run_for(30000 * MS);
     kv_range(client_kv(client), &range);
-    sim_run_for(25000 * MS);
-    EXPECT_INT(range.call.status, ST_TIMEOUT);
-    kv_range(client_kv(client), &range);
-    sim_run_for(6000 * MS);
+    sim_run_for(1000 * MS);
     EXPECT_INT(range.call.status, ST_OK);
     end();
 }

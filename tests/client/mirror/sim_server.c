@@ -373,6 +373,11 @@ static void serve(struct sim_stream *s, struct bytes request)
         return;
     } else if (s->method == SIM_RANGE || s->method == SIM_MOUNT_RANGE) {
         st = serve_range(request, s->method == SIM_MOUNT_RANGE, &response);
+        if (sim.is_thin && sim.calls[s->method] == 1) {
+            static const uint8_t padding[4 * SIM_THIN_BYTES_S];
+            wire_add_bytes(&response, 999,
+                           (struct bytes){padding, sizeof padding});
+        }
     } else if (s->method == SIM_TXN) {
         st = serve_txn(s, request, &response);
     } else {
@@ -426,8 +431,7 @@ static void step(void *arg)
     if (s->conn->is_dead || (s->conn->is_down && s->method != SIM_TXN)) {
         return;
     }
-    const bool is_held = sim.holds_responses && s->method != SIM_WATCH;
-    if (is_held || e->stalls_ns > sim.now_ns || e->hangs_ns > sim.now_ns) {
+    if (e->stalls_ns > sim.now_ns || e->hangs_ns > sim.now_ns) {
         sim_wake(s->timer, 200 * MS);
         return;
     }

@@ -71,7 +71,7 @@ def a_member_asks_for_slack_only_beyond_a_thousand_mounts(base):
 def beats_take_no_stream_that_a_request_needs(base):
     with contextlib.closing(Server(base, arguments=["--max-concurrent-streams=2"])) as server:
         server.start()
-        with contextlib.closing(Remote(base, server.endpoint)) as mount:
+        with contextlib.closing(Remote(base, server.endpoint + ",127.0.0.1:%d" % free_ports(1)[0])) as mount:
             mount.start()
             with open(mount.root + "/file", "w") as f:
                 f.write("x")
