@@ -62,6 +62,29 @@ struct share_file *inventory_get(struct inventory *inv, const char *path)
     return f;
 }
 
+/* Returns the file after `f` below that directory, or with NULL the first. */
+static struct share_file *next_below(const struct inventory *inv,
+                                     const char *directory,
+                                     const struct share_file *f)
+{
+    scoped_buf prefix = {0};
+    buf_printf(&prefix, "%s%s", directory, directory[0] != '\0' ? "/" : "");
+    struct omap_node *node = f != NULL
+                                 ? omap_next(&f->node)
+                                 : omap_from(&inv->files, buf_bytes(&prefix));
+    return node != NULL && bytes_starts_with(node->key, buf_bytes(&prefix))
+               ? container_of(node, struct share_file, node)
+               : NULL;
+}
+
+void inventory_expire(struct inventory *inv, const char *path)
+{
+    inventory_get(inv, path)->is_current = false;
+    for (struct share_file *f = NULL; (f = next_below(inv, path, f)) != NULL;) {
+        f->is_current = false;
+    }
+}
+
 /* --- reading a file --- */
 
 /* A file as a scan has found it. */
@@ -242,6 +265,9 @@ static void update(struct inventory *inv, struct share_file *f,
     if (change != FILE_UNCHANGED) {
         note_echo(inv, f, now, change);
     }
+    inv->owner_changes += !has_same_access(&f->stat, &now->stat) ||
+                          (change != FILE_UNCHANGED &&
+                           (now->stat.st_uid | now->stat.st_gid) != 0);
     f->change = change > f->change ? change : f->change;
     f->stat = now->stat;
     f->contents = now->contents;
@@ -297,16 +323,42 @@ static int scan_directory(struct scan *s, int at, const char *name, int level)
     return error;
 }
 
+/* An event names only one link of a file. */
+static bool needs_look(const struct share_file *f, bool hurries)
+{
+    return !f->is_current || (f->contents != CONTENTS_READ && !hurries) ||
+           (S_ISREG(f->stat.st_mode) && f->stat.st_nlink > 1);
+}
+
+/* Each look costs a distant mount round trips. So if neither the file nor one
+ * below it needs one, they all count as found. */
+static bool skips(struct inventory *inv, struct share_file *top, bool hurries)
+{
+    struct share_file *f = NULL;
+    bool is_skipped = inv->is_watched && !needs_look(top, hurries);
+    while (is_skipped && (f = next_below(inv, top->path, f)) != NULL) {
+        is_skipped = !needs_look(f, hurries);
+    }
+    for (f = top; is_skipped && f != NULL;
+         f = next_below(inv, top->path, f != top ? f : NULL)) {
+        f->scan = inv->scans;
+    }
+    return is_skipped;
+}
+
 /* NOLINTNEXTLINE(misc-no-recursion): DEPTH_MAX limits it */
 static int scan_file(struct scan *s, int at, const char *name, int level)
 {
     struct reading now = {0};
-    if (fstatat(at, name, &now.stat, AT_SYMLINK_NOFOLLOW) != 0) {
-        return errno == EACCES && level > 0 ? 0 : errno;
-    }
     struct share_file *f = inventory_get(s->inventory, buf_text(&s->path));
     const bool hurries =
         s->inventory->on_file != NULL && s->inventory->on_file(s->inventory);
+    if (level > 0 && skips(s->inventory, f, hurries)) {
+        return 0;
+    }
+    if (fstatat(at, name, &now.stat, AT_SYMLINK_NOFOLLOW) != 0) {
+        return errno == EACCES && level > 0 ? 0 : errno;
+    }
     const bool is_cached = (f->contents == CONTENTS_READ || hurries) &&
                            f->event == EVENT_NONE &&
                            has_same_access(&f->stat, &now.stat) &&
@@ -320,9 +372,11 @@ static int scan_file(struct scan *s, int at, const char *name, int level)
         update(s->inventory, f, &now);
     }
     f->scan = s->inventory->scans;
-    return S_ISDIR(now.stat.st_mode) && level < DEPTH_MAX
-               ? scan_directory(s, at, name, level)
-               : 0;
+    const int error = S_ISDIR(now.stat.st_mode) && level < DEPTH_MAX
+                          ? scan_directory(s, at, name, level)
+                          : 0;
+    f->is_current = error == 0;
+    return error;
 }
 
 /* A removed file stays in the inventory until the service has seen it go. */
@@ -337,6 +391,7 @@ static void note_removals(struct inventory *inv)
             continue;
         }
         update(inv, f, &missing);
+        f->is_current = false;
         if (f->change == FILE_UNCHANGED) {
             omap_remove(&inv->files, &f->node);
             free(f);

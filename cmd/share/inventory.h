@@ -46,6 +46,7 @@ struct share_file {
     int64_t revision;
     enum file_writer writer;
     enum file_event event;
+    bool is_current; /* no event has named it since a scan has looked at it */
     enum file_change change;
     struct echoes echoes;
     /* Whether the inventory's record applies too: the file was just created or
@@ -67,11 +68,13 @@ struct inventory {
     /* If set, is called for each file. If it returns true, the scan is in a
      * hurry, and does not read a file only to learn its hash. */
     bool (*on_file)(struct inventory *inv);
+    bool is_watched; /* scans skip the files that are current */
     struct last_reload reload;
 
     struct omap files;    /* of share_file, by path */
     struct echoes echoes; /* of all suspect files */
     uint64_t scans;
+    uint64_t owner_changes; /* counts those that can matter to owners_check() */
 };
 
 void inventory_fini(struct inventory *inv);
@@ -91,6 +94,8 @@ enum scan_depth { SCAN_NAMES, SCAN_CONTENTS };
 enum status inventory_scan(struct inventory *inv, const char *directory,
                            enum scan_depth depth,
                            struct fault *reterr) MUST_USE;
+/* Makes the next scan look at this file, and at all below it. */
+void inventory_expire(struct inventory *inv, const char *path);
 /* Makes the next scan read every file, because the mount is a new one. */
 void inventory_distrust(struct inventory *inv);
 /* Records that the service is about to load the files as they are. */

@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <poll.h>
 
 #include "cmd/share/owners_walk.h"
 #include "lib/base/quote.h"
@@ -137,6 +138,7 @@ struct check {
     const struct owners_record *local;
     struct accounts accounts;
     struct names names;
+    struct pollfd stop;
     size_t position;
     struct finding found[FINDING_KINDS];
 };
@@ -280,6 +282,9 @@ static int check_file(struct owners_walk *w, const struct owned_file *f)
 {
     struct check *c = container_of(w, struct check, walk);
     uint32_t stored[ACCOUNT_KINDS] = {0};
+    if (poll(&c->stop, 1, 0) > 0) {
+        return ECANCELED;
+    }
     const bool is_roots = f->attr.st_uid == 0 && f->attr.st_gid == 0;
     const int error = is_roots ? 0 : owned_file_stored(f, stored);
     if (error != 0 && error != ENODATA && error != EOPNOTSUPP) {
@@ -318,10 +323,11 @@ static void put_findings(struct check *c, struct buf *to)
 
 bool owners_check(const char *name, const char *source,
                   const struct owners_record *local, enum share_owners expected,
-                  struct buf *findings)
+                  int stop_fd, struct buf *findings)
 {
     struct check c = {.walk = {.top = source, .visit = check_file},
-                      .local = local};
+                      .local = local,
+                      .stop = {.fd = stop_fd, .events = POLLIN}};
     if (!owners_read(source, &c.uses)) {
         return false;
     }

@@ -12,8 +12,8 @@ struct owners_monitor {
     enum share_owners marking; /* after `top_events` events */
     uint64_t top_events;
     /* When the owners were last checked, and what was known then. */
-    int64_t checked_ns;
-    uint64_t checked_scans;
+    int64_t checked_ns, duration_ns;
+    uint64_t checked_changes;
     enum share_owners checked_marking;
 };
 

@@ -10,6 +10,7 @@
 #include "cmd/local/local_machine.h"
 #include "cmd/share/binding.h"
 #include "cmd/share/commands.h"
+#include "cmd/share/local_files.h"
 #include "cmd/share/owners_monitor.h"
 #include "cmd/share/state.h"
 #include "cmd/share/trial.h"
@@ -115,15 +116,10 @@ static enum status await_source(struct sharing *g, struct fault *reterr)
     }
 }
 
-static enum status bind_anew(struct sharing *g, struct fault *reterr)
+static enum status bind_anew(const struct share_settings *s,
+                             struct fault *reterr)
 {
-    const struct share_settings *s = &g->runner.settings;
-    enum status st = binding_unbind(s->directory, reterr);
-    if (st == ST_OK && !g->has_started) {
-        /* The local files show which accounts the service needs. */
-        owners_record_fini(&g->owners.local);
-        owners_record_local(s->directory, &g->owners.local);
-    }
+    const enum status st = binding_unbind(s->directory, reterr);
     return st == ST_OK ? binding_bind(s, reterr) : st;
 }
 
@@ -144,7 +140,7 @@ static enum status bind_again(struct sharing *g, struct fault *reterr)
     struct runner *s = &g->runner;
     enum status st = await_source(g, reterr);
     if (st == ST_OK && !binding_is_bound(&s->settings)) {
-        st = bind_anew(g, reterr);
+        st = bind_anew(&s->settings, reterr);
         st = st == ST_OK ? open_watcher(s, reterr) : st;
         inventory_distrust(&s->files);
         s->forced = s->forced > FILE_TOUCHED ? s->forced : FILE_TOUCHED;
@@ -188,7 +184,13 @@ static enum status start(struct sharing *g, struct fault *reterr)
                          directory);
     }
     st = await_source(g, reterr);
-    st = st == ST_OK ? bind_anew(g, reterr) : st;
+    /* The local files show which accounts the service needs. */
+    owners_record_fini(&g->owners.local);
+    local_files_record_owners(directory, &g->owners.local);
+    /* The directory may be a link to the source itself. */
+    if (st == ST_OK && !binding_is_bound(&s->settings)) {
+        st = bind_anew(&s->settings, reterr);
+    }
     st = st == ST_OK ? open_watcher(s, reterr) : st;
     if (st != ST_OK) {
         return st;

@@ -71,6 +71,8 @@ int watcher_open(struct watcher *w, struct inventory *inv,
                           .fd = inotify_init1(IN_NONBLOCK | IN_CLOEXEC)};
     inv->on_directory = add_watch;
     inv->arg = w;
+    inv->is_watched = true;
+    inventory_expire(inv, ""); /* no directory has a watch yet */
     return w->fd < 0 ? errno : 0;
 }
 
@@ -119,6 +121,10 @@ static bool note_file_event(struct watcher *w, const char *path, uint32_t mask)
 {
     struct share_file *f = inventory_get(w->inventory, path);
     struct stat now;
+    f->is_current = false;
+    if ((mask & (IN_CREATE | IN_DELETE | IN_MOVE)) != 0) {
+        inventory_expire(w->inventory, path);
+    }
     if ((mask & IN_ATTRIB) != 0) {
         f->event = f->event == EVENT_NONE ? EVENT_ATTRIBUTES : f->event;
     } else if ((mask & IN_CREATE) != 0 && stat_below(w, path, &now) &&
@@ -137,22 +143,24 @@ static bool note_event(struct watcher *w, const struct inotify_event *e)
 {
     struct omap_node *node = omap_find(&w->watches, key_of(&e->wd));
     scoped_buf path = {0};
+    /* Without a watch, the kernel's queue has overflowed. */
+    if (node == NULL || (e->len > 0 && strcmp(e->name, "%=events-lost") == 0)) {
+        inventory_expire(w->inventory, "");
+        return true;
+    }
+    const char *above = container_of(node, struct watch, node)->path;
     if ((e->mask & IN_IGNORED) != 0) {
+        inventory_expire(w->inventory, above);
         forget(w, node);
         return true;
     }
-    if (node == NULL) {
-        return true; /* the queue has overflowed */
-    }
-    const char *above = container_of(node, struct watch, node)->path;
     if (e->len == 0) {
         w->top_events += above[0] == '\0';
         return above[0] == '\0' && top_has_changed(w);
     }
     buf_printf(&path, "%s%s%s", above, above[0] != '\0' ? "/" : "", e->name);
-    return strcmp(e->name, "%=events-lost") == 0 ||
-           (!inventory_ignores(w->inventory, buf_text(&path)) &&
-            note_file_event(w, buf_text(&path), e->mask));
+    return !inventory_ignores(w->inventory, buf_text(&path)) &&
+           note_file_event(w, buf_text(&path), e->mask);
 }
 
 static void read_events(struct watcher *w)
