@@ -112,13 +112,15 @@ void echoes_note_any(struct echoes *e, const struct last_reload *reload,
         e->level += e->weight >= ANY_WEIGHT_MAX;
         e->reload_ns = reload->began_ns;
     }
-    e->series_ns = e->last_ns = change.seen_ns;
+    e->last_ns = change.seen_ns;
 }
 
-enum file_hold echoes_hold(const struct echoes *e, int64_t now_ns)
+enum file_hold echoes_hold(const struct echoes *e, int64_t now_ns,
+                           bool has_trial)
 {
     const int64_t since_ns = now_ns - e->last_ns;
-    const bool is_restless = e->last_ns - e->series_ns >= SERIES_MAX_NS &&
+    const bool is_restless = has_trial &&
+                             e->last_ns - e->series_ns >= SERIES_MAX_NS &&
                              since_ns < e->gap_ns + PAUSE_NS;
     if (since_ns < quiet_ns(e) && e->level > PAUSES) {
         return HOLD_ECHO;

@@ -12,8 +12,9 @@
  * one more record for the whole share counts every reload that such changes
  * follow. It is slower to act, and only a change long after a reload clears it.
  *
- * A file that changes every few seconds for another reason waits until it is
- * quiet. */
+ * A file that changes every few seconds for another reason would leave a trial
+ * no pause, and waits until it is quiet. Without trials it does not, because a
+ * script that maintains a list of servers looks the same. */
 #ifndef CMD_SHARE_ECHOES_H
 #define CMD_SHARE_ECHOES_H
 
@@ -59,6 +60,7 @@ void echoes_note(struct echoes *e, const struct last_reload *reload,
 void echoes_note_any(struct echoes *e, const struct last_reload *reload,
                      struct echoed_change change);
 /* Applies to a file that has changed since the last reload. */
-enum file_hold echoes_hold(const struct echoes *e, int64_t now_ns);
+enum file_hold echoes_hold(const struct echoes *e, int64_t now_ns,
+                           bool has_trial);
 
 #endif

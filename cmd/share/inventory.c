@@ -434,10 +434,12 @@ static enum file_hold hold_of(const struct inventory *inv,
     if (f->change == FILE_UNCHANGED) {
         return HOLD_NONE;
     }
-    const enum file_hold own = echoes_hold(&f->echoes, job_now_ns());
-    const enum file_hold common = f->suspect != SUSPECT_NOT
-                                      ? echoes_hold(&inv->echoes, job_now_ns())
-                                      : HOLD_NONE;
+    const enum file_hold own =
+        echoes_hold(&f->echoes, job_now_ns(), inv->has_trial);
+    const enum file_hold common =
+        f->suspect != SUSPECT_NOT
+            ? echoes_hold(&inv->echoes, job_now_ns(), false)
+            : HOLD_NONE;
     return own > common ? own : common;
 }
 

@@ -68,6 +68,7 @@ struct inventory {
     /* If set, is called for each file. If it returns true, the scan is in a
      * hurry, and does not read a file only to learn its hash. */
     bool (*on_file)(struct inventory *inv);
+    bool has_trial;
     bool is_watched; /* scans skip the files that are current */
     struct last_reload reload;
 

@@ -280,6 +280,7 @@ static void open_runner(struct sharing *g, const char *name)
     s->run_dir = given != NULL ? given : arena_text(&g->arena, buf_bytes(&dir));
     s->settings = read_settings(&g->arena, name);
     names_split(s->settings.ignore, &s->files.ignore);
+    s->files.has_trial = s->settings.has_trial;
     /* A restart keeps the record of the daemons that a change has ended. */
     share_state_read("", name, SHARE_STATE, &earlier);
     registry_each (field, &earlier) {

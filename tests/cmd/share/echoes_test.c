@@ -11,14 +11,15 @@ struct world {
     struct echoes echoes;
     struct last_reload reload;
     int64_t now_ns, reload_ns;
-    bool is_changed;
+    bool has_trial, is_changed;
     bool is_rewritten; /* by each reload */
     int reloads;
 };
 
 static struct world new_world(int64_t reload_ns)
 {
-    return (struct world){.now_ns = 1000 * SECOND_NS, .reload_ns = reload_ns};
+    return (struct world){
+        .now_ns = 1000 * SECOND_NS, .reload_ns = reload_ns, .has_trial = true};
 }
 
 static void change(struct world *w)
@@ -33,7 +34,7 @@ static void change(struct world *w)
 
 static enum file_hold hold(const struct world *w)
 {
-    return echoes_hold(&w->echoes, w->now_ns);
+    return echoes_hold(&w->echoes, w->now_ns, w->has_trial);
 }
 
 static void pass(struct world *w, int64_t time_ns)
@@ -122,11 +123,27 @@ TEST(echoes, a_file_that_changes_every_few_seconds_waits_until_it_is_quiet)
     }
 }
 
+TEST(echoes, without_a_trial_frequent_edits_are_loaded)
+{
+    for (int64_t gap_ns = SECOND_NS; gap_ns <= 9 * SECOND_NS;
+         gap_ns += SECOND_NS) {
+        struct world w = new_world(TICK_NS);
+        w.has_trial = false;
+        for (int i = 0; i < 100; i++) {
+            change(&w);
+            EXPECT(hold(&w) < HOLD_LONG);
+            pass(&w, gap_ns);
+        }
+        EXPECT(w.reloads >= 90);
+    }
+}
+
 /* Returns the restarts within an hour. Each is followed by a write at both of
  * these delays. */
 static int count_restarts(int64_t first_ns, int64_t second_ns)
 {
     struct world w = new_world(0);
+    w.has_trial = false; /* as for the record of the whole share */
     w.reload.has_restarted = true;
     w.is_changed = true;
     for (int64_t end_ns = w.now_ns + 3600 * SECOND_NS; w.now_ns < end_ns;
