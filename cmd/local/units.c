@@ -25,9 +25,9 @@
 /* systemctl does not escape the newlines in a command's arguments. */
 static char *take_property(char **rest)
 {
-    static const char command[] = "ExecStart={";
     char *start = *rest;
-    if (strncmp(start, command, strlen(command)) == 0) {
+    if (strncmp(start, "ExecStart={", 11) == 0 ||
+        strncmp(start, "ExecReload={", 12) == 0) {
         char *end_of_arguments = strstr(start, " ; ignore_errors=");
         *rest = end_of_arguments != NULL ? end_of_arguments : start;
     }
@@ -64,7 +64,8 @@ bool units_read(struct arena *arena, const struct buf *names, struct units *ret)
         "--property=Id,ActiveState,SubState,Result,ReloadResult,StatusText,"
         "LoadState,NRestarts,Type,RemainAfterExit,TriggeredBy,Environment,"
         "EnvironmentFiles,ExecStart,ExecMainStatus,ConsistsOf,Job,"
-        "CanReload,Restart,DefaultDependencies,ControlGroup,FragmentPath,"
+        "ExecReload,CanReload,Restart,DefaultDependencies,ControlGroup,"
+        "FragmentPath,"
         "SourcePath,MainPID,RequiredBy,BoundBy,Names,"
         "ExecMainExitTimestampMonotonic,"
         "InactiveExitTimestampMonotonic,ActiveEnterTimestampMonotonic,"
@@ -231,12 +232,25 @@ bool unit_is_job(const struct buf *unit)
            strstr(fields_get(unit, "TriggeredBy"), ".timer") != NULL;
 }
 
+static bool runs_nothing(const char *command)
+{
+    return strstr(command, "/true ; argv") != NULL ||
+           strstr(command, "path=true ") != NULL;
+}
+
 bool unit_is_group(const struct buf *unit)
 {
-    const char *command = fields_get(unit, "ExecStart");
-    const bool runs_nothing = strstr(command, "/true ; argv") != NULL ||
-                              strstr(command, "path=true ") != NULL;
-    return runs_nothing && !fields_has(unit, "ConsistsOf", "");
+    return runs_nothing(fields_get(unit, "ExecStart")) &&
+           !fields_has(unit, "ConsistsOf", "");
+}
+
+bool unit_has_reload_command(const struct buf *unit)
+{
+    bool has = false;
+    registry_each (field, unit) {
+        has |= fnmatch("ExecReload={*", field, 0) == 0 && !runs_nothing(field);
+    }
+    return has;
 }
 
 bool unit_runs_other_program(const struct buf *unit, const char *program)

@@ -38,6 +38,8 @@ bool unit_has_ended_by_itself(const struct buf *unit);
 bool unit_is_job(const struct buf *unit);
 /* Whether it only groups other units, as Debian's postgresql.service does. */
 bool unit_is_group(const struct buf *unit);
+/* Whether its own ExecReload= does something. */
+bool unit_has_reload_command(const struct buf *unit);
 /* Whether its main process runs another file than the one at this path. */
 bool unit_runs_other_program(const struct buf *unit, const char *program);
 /* Adds the variables in its EnvironmentFile= settings as fields. Returns false

@@ -273,6 +273,9 @@ def a_machine_of_0_10_does_no_harm(_):
         expect_loads(ms, before, 1, "an edit and its trial")
         new[0].edit("typo")
         _, others = expect_held_back(new, "typo")
+        old.follow("keelfs undo /cluster/etc/app", "keelfs undo")  # it takes back the verdict
+        tap.settle(TAKEOVER + QUIET)
+        expect_unharmed(others)
         old.edit("two")
         all_run(new, "two")
         expect_unharmed(others)
@@ -316,6 +319,30 @@ def a_service_that_rewrites_its_file_is_reloaded_until_the_printed_ignore(_):
         expect_loads(ms, before, 1, "an edit")
         for m in ms:
             m.is_well()
+
+
+@in_the_soak
+def without_a_trial_a_script_may_edit_every_few_seconds(_):
+    with cluster(1, share="systemctl -q enable --now keelfs-share@app") as (m,):
+        for n in range(16):
+            m.edit("edit%d" % n)
+            tap.settle(3)
+            expect_equal(m.problems(), {}, "the warnings")
+        expect("edit14" in m.loads(), m.loads())
+
+
+@in_the_soak
+def a_group_with_a_reload_of_its_own_is_reloaded_itself(_):
+    with cluster(1, share=None) as (m,):
+        m.must("systemctl stop app")
+        m.put("/etc/systemd/system/app.service", GROUP + "[Service]\nExecReload=cp /etc/app/conf /run/copy\n")
+        m.put("/etc/systemd/system/app@.service", PART + "[Unit]\nReloadPropagatedFrom=app.service\n")
+        m.say("systemctl -q enable app@main && systemctl start app && systemctl -q enable --now keelfs-share@app")
+        tap.settle(QUIET)
+        before = counts([m])
+        m.edit("one")
+        m.eventually("grep -x one /run/copy", 20)
+        expect_loads([m], before, 1, "an edit")
 
 
 # --- boots ---
