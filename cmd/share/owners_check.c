@@ -206,6 +206,8 @@ static void add_missing(struct check *c, const struct owned_file *f,
                kinds[kind], f->shown[kind]);
     if (!is_name_id(f->shown[kind])) {
         advise_conversion(c, to);
+        buf_puts(&to->remedy,
+                 " (or --owners numbers here, for a container's fixed ID)");
         return;
     }
     buf_printf(&to->remedy,

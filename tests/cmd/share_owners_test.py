@@ -133,6 +133,9 @@ def a_private_file_of_another_account_is_reported(base):
                and "keelfs share app --owners names" in found, found)
         make(one.app + "/new\tkey\n\x1b", 0, 962, 0o640)
         expect_equal(list(check(one, "numbers")), ["owner_unknown"], "the findings about a new key")
+        make(one.app + "/container", 4242)
+        expect("--owners numbers" in check(one, "numbers")["share_owner_missing"], "no remedy for a fixed ID")
+        os.unlink(one.app + "/container")
         call(two, "convert", two.app, "names")  # on the wrong machine
         expect("chown -h svc " in check(one, "names")["share_owner_differs"], "no remedy")
         os.chown(one.app + "/sub/key", 0, 961)

@@ -56,6 +56,7 @@ PUBLISHED = {
     "quitter": ({"quitter.service": 10}, {}),
     "paused": ({"paused.service": 5}, {}),
     "named": ({"owners": "names"}, {"findings": OWNERS % "named"}),
+    "upgraded": ({}, {"findings": "owner_unknown\tthe key of upgraded may have another owner\tconvert it\n"}),
     "numbered": ({"owners": "numbers"}, {"findings": OWNERS % "numbered"}),
 }
 
@@ -113,6 +114,7 @@ TABLE = [
     ("share@quitter", SHARING, ENDED, "failing", "shared_service_failed"),
     ("share@paused", SHARING, ENDED, "idle", None),
     ("share@named", SHARING, {}, "running", "share_owner_differs"),
+    ("share@upgraded", SHARING, {}, "running", None),
     ("share@numbered", SHARING, {}, "running", None),
 ]
 
@@ -172,7 +174,7 @@ def each_unit_is_listed_and_only_faults_are_warnings(_):
     expect_equal(["unheard" in p["text"] for p in status["problems"] if "try-reload-or-restart" in p["fix"]], [True])
     notes = " ".join(p["text"] for p in status["problems"] if p["severity"] == "note")
     expect_equal([name in notes for name in ("unused", "forgotten", "misspelled", "deaf")], [False, True, True, True], notes)
-    for note in "has no misnamed.service", "keelfs-share@pending is waiting", "the key of numbered":
+    for note in "has no misnamed.service", "keelfs-share@pending is waiting", "the key of numbered", "the key of upgraded":
         expect(note in notes, "%s: %s" % (note, notes))
 
     (root / "units").rename(root / "gone")
