@@ -198,7 +198,7 @@ static void opened(struct fs_call *c)
         fs_reply_errno(c, ESTALE); /* the kernel walks again */
         return;
     }
-    if (fs_is_linearizable_no_open(&c->fs->options) &&
+    if (c->fs->options.consistency == FS_LINEARIZABLE &&
         !fs_may(c->fs, c->node, &c->who, R_OK)) {
         fs_reply_errno(c, EACCES); /* its mode has just changed (fs-O9) */
         return;

@@ -92,6 +92,24 @@ def reading_a_changed_file_takes_three_requests_at_any_depth(base):
 
 
 @test(limit=180)
+def a_directory_without_a_lookup_is_closed_at_once(base):
+    """Such are the root and a working directory. The reader learns of the chmod while it opens the directory."""
+    rig.need_root("another user")
+    os.chmod(base, 0o755)
+    with served.Running(served.members_of(base, 1)) as members, \
+            mounted(base, members[0], "w") as w, mounted(base, members[0], "r", "", 20) as r:
+        put(members[0], "/file")
+        expect_equal(os.listdir(r), ["file"])
+        os.chmod(w, 0o711)
+        os.seteuid(65534)
+        try:
+            outcome = calls.errno_of(os.listdir, r)
+        finally:
+            os.seteuid(0)
+        expect_equal(outcome, "EACCES")
+
+
+@test(limit=180)
 def no_change_is_missed(base):
     """The reader is farther away than the writer, so its events arrive after a write has returned."""
     def describe(root, path):
