@@ -143,6 +143,7 @@ struct fs_node {
     bool seen;        /* a program, not only a replay, has looked it up */
     bool stray;       /* the last lookup found it by a stray name (fs-F46) */
     bool told_stale;  /* a call got ESTALE, so its name was checked */
+    bool chmodded;    /* the kernel has known another mode or owner (fs-O10) */
     bool contended;   /* a stat must send GETATTR: fs/cache/contention.c */
     enum fs_attr_cached attr_cached;
     /* Who last listed its user.keelfs.* attributes, and when; 0 means never

@@ -44,6 +44,13 @@ static bool finds_empty(struct fs_call *c)
     return true;
 }
 
+/* Whether the kernel may open the file by an old mode (fs-O10). */
+static bool mode_may_lag(const struct fs_call *c, const struct fs_node *n)
+{
+    return fs_is_linearizable_no_open(&c->fs->options) && n->special == 0 &&
+           n->chmodded && c->uncached;
+}
+
 /* The kernel opens fifos, and connects to sockets, without asking us.  Where it
  * does not know the modes either, who may not do that does not find them then;
  * the system call says what it is for.  Who has a fifo open may open it again
@@ -52,10 +59,14 @@ static bool finds_empty(struct fs_call *c)
 static bool is_closed(struct fs_call *c, const struct fs_node *n)
 {
     const struct fs *fs = c->fs;
-    const int all = S_ISSOCK(n->special) ? W_OK : R_OK | W_OK;
+    const int all = S_ISSOCK(n->special)   ? W_OK
+                    : S_ISFIFO(n->special) ? R_OK | W_OK
+                                           : R_OK;
+    const bool is_unchecked =
+        (S_ISFIFO(n->special) || S_ISSOCK(n->special)) && !fs->kernel_checks;
     struct stat attr;
-    if ((!S_ISFIFO(n->special) && !S_ISSOCK(n->special)) || fs->kernel_checks ||
-        !fs->options.allow_other || fs_may(fs, n, &c->who, all)) {
+    if ((!is_unchecked && !mode_may_lag(c, n)) || !fs->options.allow_other ||
+        fs_may(fs, n, &c->who, all)) {
         return false;
     }
     const int opens = fs->system.opens == NULL
@@ -312,7 +323,8 @@ void fs_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
         fs_intent_begin(c);
     }
     if (fs_is_linearizable_no_open(&fs->options) && fs_is_remote(fs) &&
-        !fs->plain && had != NULL && had->directory) {
+        fs->options.kernel_cache && !fs->plain && had != NULL &&
+        had->directory) {
         confirm_times_and_look_up(c);
     } else {
         look_up(c);

@@ -52,7 +52,7 @@ class Site(contextlib.ExitStack):
             options += ",consistency=linearizable" * is_linearizable
             way = self.server
             if round_trip_s:
-                way = self.enter_context(contextlib.closing(Relay(self.server.port, round_trip_s)))
+                way = self.relay = self.enter_context(contextlib.closing(Relay(self.server.port, round_trip_s)))
             self.daemon = Remote(self.server.base, way.endpoint, "r",
                                  "rw,noopen,%s,%s" % (rig.PATIENT, options))  # mount(8) passes rw
             self.callback(self.daemon.close)
@@ -732,6 +732,38 @@ def a_directory_that_gets_no_lookup_has_its_current_permissions(base):
                     os.fstat(inside)  # the kernel caches what it may
                     os.chmod(site.w + "/" + name, mode)
                     expect_equal(as_nobody(call, inside), outcome, "%s in /%s with mode %o" % (call.__name__, name, mode))
+
+
+@test(limit=300, soak="needs thousands of changes")
+def a_file_whose_attributes_keep_changing_is_closed_at_once(base):
+    """Each event and each replay can make the kernel discard a reply, and check the mode that it had before."""
+    def touch():
+        while not stop.value:
+            os.utime(site.w + "/f")
+
+    stop = ctypes.c_int.from_buffer(mmap.mmap(-1, 4))
+    with Site(base, "remote", consistency="linearizable") as site:
+        site.put("f", b"secret")
+        touchers, reads = [calls.in_child(touch) for _ in range(3)], 0
+        for _ in range(1000):
+            os.chmod(site.w + "/f", 0o644)
+            calls.read(site.r + "/f")
+            os.chmod(site.w + "/f", 0o600)
+            reads += as_nobody(calls.read, site.r + "/f") != "EACCES"
+        stop.value = 1
+        expect_equal((calls.join(*touchers), reads), (0, 0), "failed writers, and reads after the chmod")
+
+
+@test(limit=120)
+def without_range_leases_a_name_takes_one_round_trip(base):
+    def round_trips():
+        before = site.relay.round_trips
+        os.stat(site.r + "/a/b/f")
+        return site.relay.round_trips - before
+
+    with Site(base, "remote", "kernel_cache=off", "linearizable", round_trip_s=0.002) as site:
+        site.put("a/b/f", b"v")
+        tap.wait_until(lambda: round_trips() == 3, 20, "three round trips")
 
 
 @test(limit=120)
