@@ -96,8 +96,9 @@ bool former_members_print(const struct provision *i, const struct buf *members,
         print_member(i, lines[k], token_ttl_s);
     }
     if (count > 0) {
-        (void)puts("\nIf 'leave' names further flags, give them to 'join'. For "
-                   "more tokens, run\n'keelfs token create'.");
+        (void)puts("\nIf 'leave' names further flags, put them right after "
+                   "'join'. For "
+                   "more tokens,\nrun 'keelfs token create'.");
     }
     return count > 0;
 }
