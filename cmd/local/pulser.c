@@ -88,7 +88,9 @@ static void send_pulse(void *arg)
     if (interval_s == 0) {
         return;
     }
-    if (now_ns >= p->overdue_ns) {
+    /* Only a renewal tells whether this machine was removed. */
+    if (now_ns >= p->overdue_ns ||
+        client_reach(p->client, NULL) == CLIENT_REFUSED_REVOKED) {
         p->overdue_ns = now_ns + interval_s * SECOND_NS;
         p->renew(p->arg);
     }

@@ -190,6 +190,18 @@ def a_machine_that_sends_pulses_repairs_its_files_or_logs_that_it_cannot(_):
     tap.wait_until(lambda: "cannot renew" in web.log(), 30, "the warning about the key")
 
 
+@test(limit=120, needs=["openssl"], soak="it checks an elapsed time")
+def a_removed_machine_learns_of_it_within_one_interval(_):
+    n1, web = machines("n1", "web")
+    n1.init()
+    web.join(n1, n1.token("--mount-only"), "--mount-only")
+    await_pulses(3, n1)
+    n1.run("machine", "remove", "web")
+    began = time.monotonic()
+    tap.wait_until(lambda: "this machine was removed" in web.read("cluster/.keelfs/health"), 30, "the cause")
+    expect(time.monotonic() - began < 4, "it took longer than the interval of 3 s")
+
+
 @test(limit=200, needs=["openssl"], soak="it restarts one of three members")
 def a_new_client_url_of_another_member_makes_a_machine_renew(_):
     *members, web = machines("n1", "n2", "n3", "web")
