@@ -146,6 +146,7 @@ static enum status bind_again(struct sharing *g, struct fault *reterr)
         s->forced = s->forced > FILE_TOUCHED ? s->forced : FILE_TOUCHED;
     }
     if (st == ST_OK) {
+        inventory_expire(&s->files, ""); /* events may have been missed */
         (void)runner_scan(s, SCAN_CONTENTS);
         runner_announce(s);
     }
