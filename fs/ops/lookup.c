@@ -80,7 +80,7 @@ static bool is_closed(struct fs_call *c, const struct fs_node *n)
         return true;
     }
     const bool may =
-        opens == 0 ||
+        opens == 0 || (opens == X_OK && fs_may(fs, n, &c->who, X_OK)) ||
         (c->who.uid == attr.st_uid &&
          (opens == FS_OPENS_UNSEEN || fs_may(fs, n, &c->who, opens)));
     return fs_call_fails(c, may ? 0 : EACCES);

@@ -93,7 +93,7 @@ bool fs_syscall_writes(const char *text)
 /* Nobody keeps anything of what these name. */
 static const long naming[] = {
 #ifdef SYS_stat
-    SYS_stat,       SYS_lstat,     SYS_access,     SYS_readlink,
+    SYS_stat,       SYS_lstat,      SYS_access,     SYS_readlink,
 #endif
 #ifdef SYS_newfstatat
     SYS_newfstatat,
@@ -101,8 +101,8 @@ static const long naming[] = {
 #ifdef SYS_faccessat2
     SYS_faccessat2,
 #endif
-    SYS_statx,      SYS_faccessat, SYS_readlinkat, SYS_getxattr,
-    SYS_lgetxattr,  SYS_listxattr, SYS_llistxattr, SYS_bind};
+    SYS_statx,      SYS_faccessat,  SYS_readlinkat, SYS_getxattr, SYS_lgetxattr,
+    SYS_listxattr,  SYS_llistxattr, SYS_bind,       SYS_statfs};
 
 static int opened_by(unsigned long flags)
 {
@@ -140,6 +140,9 @@ int fs_syscall_opens(const char *text)
 #endif
     if (c.number == SYS_connect) {
         return W_OK;
+    }
+    if (c.number == SYS_execve || c.number == SYS_execveat) {
+        return X_OK;
     }
     return is_in(c.number, naming, count_of(naming)) ||
                    is_in(c.number, writing, count_of(writing))

@@ -754,6 +754,28 @@ def a_file_whose_attributes_keep_changing_is_closed_at_once(base):
         expect_equal((calls.join(*touchers), reads), (0, 0), "failed writers, and reads after the chmod")
 
 
+@test(limit=120, soak="needs a race")
+def a_program_whose_attributes_keep_changing_runs_without_read_permission(base):
+    def touch():
+        while not stop.value:
+            os.utime(site.w + "/true")
+
+    def use(path):
+        os.statvfs(path)
+        subprocess.run([path], check=True)
+
+    stop = ctypes.c_int.from_buffer(mmap.mmap(-1, 4))
+    with Site(base, "member", consistency="linearizable") as site:
+        site.put("true", calls.read("/bin/true"))
+        os.stat(site.r + "/true")
+        os.chmod(site.w + "/true", 0o711)
+        site.settle()
+        touchers = [calls.in_child(touch) for _ in range(2)]
+        refusals = sum(as_nobody(use, site.r + "/true") == "EACCES" for _ in range(200))
+        stop.value = 1
+        expect_equal((calls.join(*touchers), refusals), (0, 0), "failed writers, and refusals")
+
+
 @test(limit=120)
 def without_range_leases_a_name_takes_one_round_trip(base):
     def round_trips():
