@@ -343,6 +343,13 @@ def a_group_with_a_reload_of_its_own_is_reloaded_itself(_):
         m.edit("one")
         m.eventually("grep -x one /run/copy", 20)
         expect_loads([m], before, 1, "an edit")
+        # Such a command usually fails while the daemon is down.
+        m.put("/etc/systemd/system/app.service.d/signal.conf", "[Service]\nExecReload=systemctl is-active app@main\n")
+        m.must("systemctl daemon-reload")
+        m.edit("typo")
+        m.eventually("systemctl is-failed app@main", 20)
+        m.edit("two")
+        m.eventually("systemctl is-active app@main && grep -x two /run/copy", 30)
 
 
 # --- boots ---
