@@ -283,6 +283,7 @@ struct scan {
     struct inventory *inventory;
     enum scan_depth depth;
     struct buf path; /* of the current file */
+    bool has_new_link;
 };
 
 /* The next functions return 0 or an errno. */
@@ -324,10 +325,15 @@ static int scan_directory(struct scan *s, int at, const char *name, int level)
 }
 
 /* An event names only one link of a file. */
+static bool is_linked(const struct stat *file)
+{
+    return S_ISREG(file->st_mode) && file->st_nlink > 1;
+}
+
 static bool needs_look(const struct share_file *f, bool hurries)
 {
     return !f->is_current || (f->contents != CONTENTS_READ && !hurries) ||
-           (S_ISREG(f->stat.st_mode) && f->stat.st_nlink > 1);
+           is_linked(&f->stat);
 }
 
 /* Each look costs a distant mount round trips. So if neither the file nor one
@@ -369,6 +375,7 @@ static int scan_file(struct scan *s, int at, const char *name, int level)
         if (error != 0) {
             return error;
         }
+        s->has_new_link |= is_linked(&now.stat) && !is_linked(&f->stat);
         update(s->inventory, f, &now);
     }
     f->scan = s->inventory->scans;
@@ -413,6 +420,9 @@ enum status inventory_scan(struct inventory *inv, const char *directory,
     const int error = scan_file(&s, top, ".", 0);
     (void)close(top);
     buf_fini(&s.path);
+    if (s.has_new_link) { /* its first name has had no event */
+        inventory_expire(inv, "");
+    }
     if (error != 0) {
         return fault_sys(reterr, error, "cannot read %s", directory);
     }

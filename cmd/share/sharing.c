@@ -323,7 +323,8 @@ static _Noreturn void run(const char *name)
         s->forced == FILE_UNCHANGED ? s->summary.digest : 0;
     for (int64_t look_ns = 0;;) {
         if (job_now_ns() >= look_ns) {
-            if (!binding_is_bound(&s->settings)) {
+            if (!binding_is_bound(&s->settings) ||
+                watcher_has_lost_top(&s->watcher)) {
                 ctl_check(bind_again(g, &why), &why);
             }
             record_binding(g);

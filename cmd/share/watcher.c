@@ -43,6 +43,9 @@ static int add_watch(void *arg, int fd, const char *path)
 {
     struct watcher *w = arg;
     char link[32];
+    if (path[0] == '\0' && fstat(fd, &w->top) != 0) {
+        return errno;
+    }
     (void)snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
     const int number = inotify_add_watch(w->fd, link, EVENTS);
     w->watch_error = number < 0 ? errno : 0;
@@ -104,6 +107,13 @@ static bool stat_below(const struct watcher *w, const char *path,
 {
     char whole[PATH_MAX];
     return lstat(path_join(w->directory, path, whole), ret) == 0;
+}
+
+bool watcher_has_lost_top(const struct watcher *w)
+{
+    struct stat now;
+    return stat_below(w, "", &now) &&
+           (now.st_dev != w->top.st_dev || now.st_ino != w->top.st_ino);
 }
 
 /* The verdict is an attribute of the top directory too, and needs no scan. */

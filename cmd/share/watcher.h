@@ -9,6 +9,7 @@ struct watcher {
     const char *directory;
     int fd;
     struct omap watches;
+    struct stat top; /* the directory that has the first watch */
     int watch_error; /* why the last watch could not be added, or 0 */
     /* When the first event since the last scan came, and when the next scan is
      * due; 0 if none is. */
@@ -29,5 +30,8 @@ void watcher_schedule(struct watcher *w, int64_t pause_ns);
 void watcher_begin_scan(struct watcher *w);
 bool watcher_is_due(const struct watcher *w);
 bool watcher_has_events(const struct watcher *w);
+/* A renamed directory or a detached mount keeps the watches, without an event.
+ */
+bool watcher_has_lost_top(const struct watcher *w);
 
 #endif
