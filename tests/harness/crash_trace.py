@@ -17,8 +17,8 @@ CHANGES = ("pwrite64", "pwritev", "pwritev2", "write", "writev", "fdatasync", "f
 NEED_ROOM = ("pwrite64", "pwritev", "pwritev2", "write", "writev", "fdatasync", "fsync", "fallocate", "ftruncate",
              "rename", "renameat", "renameat2", "openat", "mkdir", "mkdirat", "sync_file_range", "msync")
 LONGEST = 70000  # bytes of an argument that the trace keeps
-# A new log segment puts tens of megabytes of these into a trace. The call's result has their length.
-CUT_ZEROS, SHORT_ZEROS = b'"%s"...' % (rb"\0" * LONGEST), rb'"\0"...'
+# A new log segment puts 128 MB of these into a trace, which would take minutes to parse. The call's result has their length.
+PAGE_OF_ZEROS, SHORT_ZEROS = b'>, "%s", 4096, ' % (rb"\0" * 4096), rb'>, "\0"..., 4096, '
 
 LINE = re.compile(rb"(\d+\.\d+) (\w+)\((.*)\) += (-?\d+|\?)(<[^>]*>)?(?: .*?)?(?: <(\d+\.\d+)>)?$", re.S)
 FD = re.compile(rb"(\d+|AT_FDCWD)<([^>]*)>")
@@ -91,7 +91,7 @@ def read(log, home):
     for name in glob.glob(glob.escape(log) + ".*"):
         counts, thread = {}, name.rsplit(".", 1)[1]
         with open(name, "rb") as f:
-            lines = f.read().replace(CUT_ZEROS, SHORT_ZEROS).split(b"\n")
+            lines = f.read().replace(PAGE_OF_ZEROS, SHORT_ZEROS).split(b"\n")
         for line in lines:
             made = LINE.match(line)
             if made is None:
