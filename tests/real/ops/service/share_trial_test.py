@@ -352,6 +352,24 @@ def a_group_with_a_reload_of_its_own_is_reloaded_itself(_):
         m.eventually("systemctl is-active app@main && grep -x two /run/copy", 30)
 
 
+@in_the_soak
+def a_group_that_refuses_a_typo_protects_its_parts_although_one_has_failed(_):
+    with cluster(1, share=None) as (m,):
+        m.must("systemctl stop app")
+        m.put("/etc/systemd/system/app.service", GROUP + "[Service]\nExecReload=grep -qv typo /etc/app/conf\n")
+        m.put("/etc/systemd/system/app@.service", PART)
+        m.put("/etc/systemd/system/app@old.service.d/broken.conf", "[Service]\nExecStart=\nExecStart=/bin/false\n")
+        m.say("systemctl -q enable app@main app@old && systemctl start app && systemctl -q enable --now keelfs-share@app")
+        m.eventually("systemctl is-failed app@old")
+        m.put("/etc/systemd/system/app@main.service.d/old.conf", "[Unit]\nRequires=app@old.service\n")
+        m.must("systemctl daemon-reload")
+        tap.settle(QUIET)
+        m.edit("typo")
+        tap.settle(QUIET)
+        expect("typo" not in m.loads(), "the part has loaded the typo")
+        m.eventually("systemctl is-failed keelfs-reload@app && systemctl is-active app@main", 20)
+
+
 # --- boots ---
 
 @in_the_soak
