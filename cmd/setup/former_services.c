@@ -69,9 +69,10 @@ static void print_member(const struct provision *i, const char *line,
             buf_printf(&command, " --port %ld", port);
         }
     }
-    /* `leave` disables only the shares, and keeps their settings. */
+    /* `leave` disables only the shares, and keeps their settings. They get
+     * lines of their own, because flags are appended to that of `join`. */
     put_commands(&command, report, "share",
-                 " && systemctl enable --now keelfs-share@", "");
+                 "\n  systemctl enable --now keelfs-share@", "");
     (void)printf("\nOn %s:\n  keelfs leave --force\n  keelfs join %s\n", name,
                  buf_text(&command));
 }
@@ -96,9 +97,8 @@ bool former_members_print(const struct provision *i, const struct buf *members,
         print_member(i, lines[k], token_ttl_s);
     }
     if (count > 0) {
-        (void)puts("\nIf 'leave' names further flags, put them right after "
-                   "'join'. For "
-                   "more tokens,\nrun 'keelfs token create'.");
+        (void)puts("\nIf 'leave' names further flags, give them to 'join'. For "
+                   "more tokens, run\n'keelfs token create'.");
     }
     return count > 0;
 }

@@ -184,10 +184,10 @@ def a_restore_in_place_prints_each_members_commands(_):
     shutil.rmtree(n1.root + "/var/lib/keelfs")
     output = n1.set_up("restore", n1.root + "/backup")
     n1.start()
-    pieces = re.findall(r"^On (\w+):\n  keelfs leave --force\n  keelfs (join [^&\n]*)(.*)", output, re.M)
-    enable = "&& systemctl enable --now keelfs-share@"
+    pieces = re.findall(r"^On (\w+):\n  keelfs leave --force\n  keelfs (join .*)\n((?:  .*\n)*)", output, re.M)
+    enable = "  systemctl enable --now keelfs-share@%s\n"
     expect_equal([(name, shares) for name, _, shares in pieces],
-                 [("n2", enable + "nginx"), ("n3", "%snginx %sbind9" % (enable, enable))], output)
+                 [("n2", enable % "nginx"), ("n3", enable % "nginx" + enable % "bind9")], output)
     for m, (_, join, _) in zip((n2, n3), pieces):
         m.run("leave", "--force")
         m.note_command(m.run(*join.split()))
