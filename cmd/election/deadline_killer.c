@@ -7,6 +7,7 @@
 #include <string.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "cmd/common/child.h"
@@ -37,9 +38,24 @@ static int64_t time_left_ns(const struct elected_unit *u)
                : NEVER_NS;
 }
 
-static _Noreturn void watch(struct elected_unit *u, int caller_fd)
+/* Stands in for the watchdog of a stuck systemd, once the fence should have
+ * exited by itself. When systemd resumes, it sees the election end before the
+ * service, and so does not restart that. From version 254 on, it tests no
+ * conditions before an automatic restart. */
+static void kill_hung_fence(const struct elected_unit *u, struct pollfd *fence)
+{
+    const bool is_alive = fence->fd >= 0 && poll(fence, 1, 0) == 0;
+    if (is_alive && time_left_ns(u) <= -u->ttl_s * SECOND_NS / 8) {
+        (void)syscall(SYS_pidfd_send_signal, fence->fd, SIGKILL, NULL, 0);
+        fence->fd = -1;
+        ctl_note("the lock was not renewed in time; killed its holder");
+    }
+}
+
+static _Noreturn void watch(struct elected_unit *u, int caller_fd, int fence_fd)
 {
     struct pollfd caller = {.fd = caller_fd, .events = POLLIN};
+    struct pollfd fence = {.fd = fence_fd, .events = POLLIN};
     /* systemd skips ExecStop= unless the stop is requested before the kill. The
      * term requests it at the deadline, but may hang. */
     const int64_t notice_ns = u->ttl_s * SECOND_NS / 40;
@@ -61,6 +77,7 @@ static _Noreturn void watch(struct elected_unit *u, int caller_fd)
             unit_block(u); /* or else Restart= would start it again */
             unit_kill(u, killer_delay_ns(u) * 2 / 3,
                       "the lock is about to expire", &used);
+            kill_hung_fence(u, &fence);
         }
         const int64_t next_ns = has_hurried ? left_ns : left_ns - notice_ns;
         const int wait_ms = left_ns <= 0 ? OVERDUE_MS
@@ -76,7 +93,7 @@ static _Noreturn void watch(struct elected_unit *u, int caller_fd)
 
 /* The second fork keeps the process from being a descendant of the fence, which
  * would kill it. */
-int killer_start(struct elected_unit *u)
+int killer_start(struct elected_unit *u, pid_t fence)
 {
     int ends[2] = {-1, -1};
     const pid_t pid =
@@ -86,7 +103,8 @@ int killer_start(struct elected_unit *u)
         const pid_t killer = fork();
         if (killer == 0) {
             (void)close(ends[0]);
-            watch(u, ends[1]);
+            watch(u, ends[1],
+                  fence != 0 ? (int)syscall(SYS_pidfd_open, fence, 0) : -1);
         }
         _exit(killer < 0 ? errno : 0);
     }

@@ -239,6 +239,8 @@ def a_service_is_killed_in_time_while_systemd_is_stuck(base):
                     site.cut(leader)
                 site.leader(other_than=leader)
                 expect(not site.is_active(leader), "two machines run the service")
+                # Otherwise systemd can restart the service before its watchdog has ended the election.
+                say(leader, "ps -o stat= -p %s | grep ^Z" % pids["fence"])
             eventually(leader, "test -e /run/cleaned")
         site.settle()
 
