@@ -28,6 +28,8 @@ enum services_look services_look(const struct machine *m, struct overview *o,
 /* Returns the rows of this machine's mounts, followed by o->services. */
 struct service_row *services_with_mounts(const struct machine *m,
                                          struct overview *o, size_t *ret_count);
+/* Whether no machine reports anything, as in a cluster without systemd. */
+bool services_are_unreported(const struct overview *o);
 /* Prints o->groups, or without any, o->services. */
 void services_print(const struct overview *o);
 
