@@ -33,6 +33,12 @@ def debian():
                            "systemd-sysv,dbus,jq,unattended-upgrades")
 
 
+def wait_for_setting(m, name):
+    """eventually() would look twice, but a unit that was starting during the change restarts once more."""
+    environment = "cat /proc/$(systemctl show -P MainPID keelfs-reboot)/environ"
+    tap.wait_until(lambda: name + "=" in m.run(environment, any_status=True), 60, "the new " + name, pause=0.5)
+
+
 class Site:
     """A cluster whose machines run the example. A machine that reboots stays off until the test boots it."""
 
@@ -158,7 +164,7 @@ def a_machine_that_is_unhealthy_or_never_returns_keeps_the_turn(base):
     n1, n2, n3 = site.machines
     before = n1.run("mkdir /cluster/reboot && cat /cluster/.keelfs/revision").strip()
     configure(n3, "HEALTH=test -e /run/healthy")
-    eventually(n3, "grep -qz ^HEALTH= /proc/$(systemctl show -P MainPID keelfs-reboot)/environ")
+    wait_for_setting(n3, "HEALTH")
     n3.run(REQUEST)
     reports(n3, "HEALTH fails")
     n3.run("touch /run/healthy")
@@ -236,7 +242,7 @@ def a_machine_of_the_same_name_leaves_the_turn_alone(base):
     for m in first, second:
         m.run(invitation(n1, " --mount-only").replace("keelfs join", "keelfs join --name web"))
     configure(first, "TZ=GMT0", "WINDOW=*:*")  # in this zone, systemd prints no time in UTC
-    eventually(first, "grep -qz ^WINDOW= /proc/$(systemctl show -P MainPID keelfs-reboot)/environ")
+    wait_for_setting(first, "WINDOW")
     first.run(REQUEST)
     site.expect_off(first)
     second.run(REQUEST)
