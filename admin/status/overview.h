@@ -110,6 +110,8 @@ struct overview {
     /* See recheck.h. */
     size_t rechecks;
     int64_t began_ns, first_applied;
+    int64_t awaited; /* admin_status.raft_awaited of the leader */
+    enum { WRITES_COMMIT, WRITES_PENDING, WRITES_STUCK } writes;
 };
 
 /* Asks all members at once, with the credentials in the PKI directory. It

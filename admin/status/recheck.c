@@ -43,6 +43,19 @@ static bool keeps_sending(const struct machine_row *m,
     return false;
 }
 
+/* A leader whose entries do not arrive can keep its office for seconds. */
+static void compare_writes(struct overview *o, int64_t awaited_before)
+{
+    for (size_t i = 0; i < o->machines_count; i++) {
+        const int64_t index = fields_number(&o->machines[i].report, "awaited");
+        o->awaited = index > o->awaited ? index : o->awaited;
+    }
+    o->writes = o->awaited == 0                ? WRITES_COMMIT
+                : awaited_before == 0          ? WRITES_PENDING
+                : o->awaited == awaited_before ? WRITES_STUCK
+                                               : WRITES_COMMIT;
+}
+
 void recheck_compare(struct overview *o, const struct overview *before)
 {
     if (before != NULL) {
@@ -62,6 +75,7 @@ void recheck_compare(struct overview *o, const struct overview *before)
             m->state = MACHINE_UNREACHABLE;
         }
     }
+    compare_writes(o, before != NULL ? before->awaited : 0);
 }
 
 /* Only the reports of an enrolled cluster have the times of last contact. */
@@ -84,7 +98,7 @@ static bool may_change(const struct overview *o)
 {
     const bool is_electing =
         o->state == CLUSTER_NO_QUORUM && 2 * o->voters_up > o->voters;
-    bool found = is_electing;
+    bool found = is_electing || o->writes != WRITES_COMMIT;
     for (size_t i = 0; i < o->machines_count; i++) {
         const struct machine_row *m = &o->machines[i];
         found |= lags(o, m) || is_unconfirmed(o, m) ||

@@ -138,6 +138,8 @@ static void read_response(struct overview *o, const struct round_result *p,
         fields_set_number(&report, "applied",
                           (int64_t)p->status->raftappliedindex);
     }
+    fields_set_number(&report, "awaited",
+                      (int64_t)wire_number(p->encoded, EXTENSION_AWAITED));
     fields_set(&report, "pages_at", p->endpoint);
     fields_set_number(&report, "has_metrics", !isnan(p->quota));
     fields_set_number(&report, "quota",
