@@ -182,7 +182,9 @@ def backups_of_a_removed_member_age_out_and_those_of_a_lost_cluster_stay(_):
     n1, n2 = joined.machines("n1", "n2")
     folder = n1.root + "/var/backups/keelfs"
     n1.environment.update(KEELFS_BACKUP_INTERVAL="1s", KEELFS_BACKUP_KEEP="2")
-    n2.join(n1, n1.init()[0])
+    token = n1.init()[0]
+    await_saves(n1, 2)  # the day's first backup stays, so it must not be n2's
+    n2.join(n1, token)
     saved = tap.wait_until(lambda: backups(n2.root + "/var/backups/keelfs"), 60, "a backup of n2", pause=0.1)[0]
     shared = shutil.copy(saved, folder)
     partial = shutil.copy(saved, shared + ".part")
