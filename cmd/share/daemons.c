@@ -166,19 +166,20 @@ void daemons_unorder(const char *name)
     globfree(&found);
 }
 
-pid_t daemons_spawn_systemctl(const char *verb, const struct buf *units)
+pid_t daemons_spawn_systemctl(const char *command, const struct buf *units)
 {
     scoped_arena arena = {0};
+    scoped_buf all = {0};
     size_t count = 0;
+    must(units->size > 0); /* without a unit, reset-failed would act on all */
+    names_split(command, &all);
+    buf_append(&all, (struct bytes){(const uint8_t *)"--", sizeof "--"});
+    buf_append(&all, buf_bytes(units));
     const char **words =
-        (const char **)arena_new(&arena, units->size + 4, sizeof *words);
+        (const char **)arena_new(&arena, all.size + 2, sizeof *words);
     words[count++] = "systemctl";
-    words[count++] = verb;
-    words[count++] = "--";
-    registry_each (unit, units) {
-        words[count++] = unit;
+    registry_each (word, &all) {
+        words[count++] = word;
     }
-    /* Without a unit, reset-failed would act on all. */
-    must(count > 3);
     return child_start(&(struct child){.words = words, .input = CHILD_NULL});
 }

@@ -31,7 +31,8 @@ void daemons_order_stop(const struct share_settings *s);
 /* Removes the drop-ins. */
 void daemons_unorder(const char *name);
 
-/* Starts `systemctl VERB` for the units, each of which ends with a NUL. */
-pid_t daemons_spawn_systemctl(const char *verb, const struct buf *units);
+/* Starts `systemctl COMMAND` for the units, each of which ends with a NUL.
+ * The command is a verb, and may have options after spaces. */
+pid_t daemons_spawn_systemctl(const char *command, const struct buf *units);
 
 #endif

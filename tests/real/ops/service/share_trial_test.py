@@ -360,14 +360,32 @@ def a_group_that_refuses_a_typo_protects_its_parts_although_one_has_failed(_):
         m.put("/etc/systemd/system/app@.service", PART)
         m.put("/etc/systemd/system/app@old.service.d/broken.conf", "[Service]\nExecStart=\nExecStart=/bin/false\n")
         m.say("systemctl -q enable app@main app@old && systemctl start app && systemctl -q enable --now keelfs-share@app")
+        tap.settle(QUIET)  # the share's first reload tries to start the failed part
         m.eventually("systemctl is-failed app@old")
         m.put("/etc/systemd/system/app@main.service.d/old.conf", "[Unit]\nRequires=app@old.service\n")
         m.must("systemctl daemon-reload")
-        tap.settle(QUIET)
         m.edit("typo")
         tap.settle(QUIET)
         expect("typo" not in m.loads(), "the part has loaded the typo")
         m.eventually("systemctl is-failed keelfs-reload@app && systemctl is-active app@main", 20)
+
+
+@in_the_soak
+def a_group_restarts_a_dead_part_that_systemd_shows_as_active(_):
+    with cluster(1, share=None) as (m,):
+        m.must("systemctl stop app")
+        m.put("/etc/systemd/system/app.service", GROUP + "[Service]\nExecReload=/usr/local/bin/reload-main\n")
+        m.put("/usr/local/bin/reload-main", "#!/bin/sh\nset -e\nsystemctl show -P SubState app@main | grep -x running\n"
+              "systemctl reload app@main\ncp /etc/app/conf /run/copy\n")
+        m.put("/etc/systemd/system/app@.service", PART + "[Service]\nRemainAfterExit=yes\n")
+        m.say("chmod +x /usr/local/bin/reload-main && systemctl -q enable app@main && systemctl start app && "
+              "systemctl -q enable --now keelfs-share@app")
+        tap.settle(QUIET)
+        m.edit("quit")
+        m.eventually("systemctl show -P SubState app@main | grep -x exited", 20)
+        tap.settle(QUIET)
+        m.edit("good")
+        m.eventually("grep -x good /run/copy && systemctl show -P SubState app@main | grep -x running", 30)
 
 
 # --- boots ---
