@@ -43,7 +43,7 @@ static bool keeps_sending(const struct machine_row *m,
     return false;
 }
 
-/* A leader whose entries do not arrive can keep its office for seconds. */
+/* A leader whose entries do not arrive can remain the leader for seconds. */
 static void compare_writes(struct overview *o, int64_t awaited_before)
 {
     for (size_t i = 0; i < o->machines_count; i++) {

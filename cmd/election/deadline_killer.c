@@ -40,7 +40,7 @@ static int64_t time_left_ns(const struct elected_unit *u)
 
 /* Stands in for the watchdog of a stuck systemd, once the fence should have
  * exited by itself. When systemd resumes, it sees the election end before the
- * service, and so does not restart that. From version 254 on, it tests no
+ * service, and so does not restart that. Debian 13's systemd tests no
  * conditions before an automatic restart. */
 static void kill_hung_fence(const struct elected_unit *u, struct pollfd *fence)
 {
