@@ -158,7 +158,8 @@ static struct grpc_outcome outcome_of_reset(const struct grpc_client_call *c,
                                .unprocessed = c->refused};
     switch (error) {
     case NGHTTP2_REFUSED_STREAM:
-        how.unprocessed = true;
+        /* Despite RFC 9113, this does not show that it is unprocessed: haproxy
+         * also sends it if the backend fails after receiving the request. */
         how.code = GRPC_UNAVAILABLE;
         break;
     case NGHTTP2_NO_ERROR:

@@ -328,7 +328,7 @@ TEST(grpc_client, unprocessed_is_what_no_server_looked_at)
     must(nghttp2_submit_rst_stream(w.server, 0, w.stream,
                                    NGHTTP2_REFUSED_STREAM) == 0);
     flow(&w);
-    EXPECT(refused.ended && refused.unprocessed);
+    EXPECT(refused.ended && !refused.unprocessed); /* haproxy may forward it */
     EXPECT_INT(refused.code, GRPC_UNAVAILABLE);
     ask(&w, &reset, "b");
     flow(&w);

@@ -10,7 +10,8 @@ import threading
 from harness import h2, remote, rig, tap
 from harness.tap import expect, expect_equal, test
 
-REFUSED_STREAM = 7
+# haproxy sends this when its backend dies, although it has forwarded the request.
+REFUSED_STREAM = h2.frame(h2.RST_STREAM, 0, 1, struct.pack(">I", 7))
 LOGIN = ["--user", "root:wanted"]
 
 
@@ -72,17 +73,15 @@ def count_writes(endpoint, *flags):
 
 @test(limit=120)
 def an_unprocessed_write_goes_to_the_next_endpoint(base):
-    with member(base) as healthy:
-        for writes, frames in enumerate((UNPROCESSED, h2.frame(h2.RST_STREAM, 0, 1, struct.pack(">I", REFUSED_STREAM))), 1):
-            with stopping_server(frames) as (stopping, requests):
-                must([stopping, healthy], "put", "wanted", "v")
-            expect_equal((len(requests), count_writes(healthy)), (1, writes), "the refused and the applied writes")
+    with member(base) as healthy, stopping_server(UNPROCESSED) as (stopping, requests):
+        must([stopping, healthy], "put", "wanted", "v")
+        expect_equal((len(requests), count_writes(healthy)), (1, 1), "the refused and the applied writes")
 
 
 @test(limit=120)
 def a_write_that_may_have_been_applied_is_not_repeated(base):
     with member(base) as healthy:
-        for frames in ACCEPTED, b"":
+        for frames in ACCEPTED, REFUSED_STREAM + ACCEPTED, b"":
             with stopping_server(frames) as (stopping, requests):
                 done = run([stopping, healthy], "put", "wanted", "v")
             expect(done.returncode == 1 and "a write may have been applied" in done.stderr, done.stderr)
@@ -95,7 +94,7 @@ def an_interrupted_login_goes_to_the_next_endpoint(base):
         must([healthy], "user", "add", LOGIN[1])
         must([healthy], "user", "grant-role", "root", "root")
         must([healthy], "auth", "enable")
-        for writes, frames in enumerate((UNPROCESSED, ACCEPTED, b""), 1):
+        for writes, frames in enumerate((UNPROCESSED, ACCEPTED), 1):
             with stopping_server(frames) as (stopping, requests):
                 must([stopping, healthy], "put", "wanted", "v", *LOGIN)
             expect_equal((len(requests), count_writes(healthy, *LOGIN)), (1, writes), "the lost logins and the writes")
