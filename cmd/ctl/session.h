@@ -124,7 +124,7 @@ void session_log_in(void);
 
 struct stream {
     struct grpc_client_call call;
-    struct cluster *cluster; /* private to session.c */
+    struct cluster *cluster; /* see session_internal.h */
     struct list messages;
     /* The size of those messages. Above a maximum that the caller may set once
      * the stream is open, the stream ends as if it were lost. */
