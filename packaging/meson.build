@@ -9,7 +9,7 @@ foreach unit : systemd_units
     install_data(unit, install_dir: units_dir)
   endif
 endforeach
-install_data('share', 'leader', backup_copy, install_dir: keelfs_paths['helperdir'], install_mode: 'rwxr-xr-x')
+install_data(backup_copy, install_dir: keelfs_paths['helperdir'], install_mode: 'rwxr-xr-x')
 install_data('keelfs.sysusers', rename: 'keelfs.conf',
   install_dir: get_option('prefix') / 'lib/sysusers.d')
 

@@ -180,8 +180,7 @@ static void check_top(struct conversion *c)
     (void)close(fd);
     if (is_unsupported) {
         owners_put_path(&c->problem, c->walk.top, "");
-        buf_puts(&c->problem, " is not on a mount of keelfs 0.11.0 or later: "
-                              "upgrade keelfs on this machine, and reload it");
+        buf_puts(&c->problem, " is not on a mount of keelfs");
     } else if (c->to == OWNERS_NUMBERS && above == OWNERS_NAMES) {
         buf_puts(&c->problem, "a directory above ");
         owners_put_path(&c->problem, c->walk.top, "");
@@ -329,8 +328,7 @@ bool owners_convert(const char *source, enum share_owners to, struct buf *error)
         if (c.problem.size == 0 && !is_done && passes == PASSES_MAX) {
             buf_printf(&c.problem,
                        "%zu %s not converted: stop the programs that write "
-                       "there through a mount of 0.10.0, and repeat the "
-                       "command",
+                       "there, and repeat the command",
                        c.files, plural(c.files, "file is", "files are"));
         } else if (c.problem.size == 0 && !is_done) {
             c.walk.visit = convert_file;

@@ -338,7 +338,6 @@ static _Noreturn void run(const char *name)
     }
 }
 
-/* The script of 0.10.0 may have run until now, and has ordered no daemon. */
 static int stop(const char *name)
 {
     scoped_arena arena = {0};

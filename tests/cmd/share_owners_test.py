@@ -5,7 +5,7 @@ import contextlib
 import os
 import subprocess
 
-from harness import accounts, joined, release, remote, rig, tap
+from harness import accounts, rig, tap
 from harness.accounts import MARK, make, owner, stored
 from harness.calls import revision
 from harness.tap import expect, expect_equal, test
@@ -158,54 +158,6 @@ def an_unreadable_share_has_not_lost_its_mark(base):
     with numeric_share(base) as (_, two):
         two.kill()
         expect_equal(call(two, "check", two.app, "names", two.local, status=1), "")
-
-
-def why_not(mount, environment):
-    done = subprocess.run([driver(), "can-use-names", mount], env=environment, capture_output=True, text=True)
-    expect_equal(done.returncode, int(done.stdout != ""), "exit status with '%s%s'" % (done.stdout, done.stderr))
-    return done.stdout
-
-
-@test(limit=600)
-def every_joined_machine_must_be_new_enough(_):
-    old = release.build("0.10.0")
-    n1, confined, m2 = joined.machines("n1", "confined", "m2")
-
-    def answers():
-        return [why_not(machine.mount, machine.environment) for machine in (n1, confined)]
-
-    n1.init()
-    os.mkdir(n1.mount + "/app")
-    confined.join(n1, n1.token("--mount-only", "--prefix", "/app/"), "--mount-only")
-    tap.wait_until(lambda: answers() == ["", ""], 40, "the versions")
-    m2.join(n1, n1.token("--mount-only"), "--mount-only")
-    m2.stop()
-    m2.command = m2.command.replace(rig.keelfs(), old)
-    m2.start()
-    tap.wait_until(lambda: "m2 runs 0.10.0" in answers()[0], 40, "the old version")
-    expect("another mount-only machine runs 0.10.0" in answers()[1], answers()[1])
-    m2.stop()
-    n1.stop()
-    n1.start()
-    expect("m2 has not reported its version" in answers()[0] and answers()[1] != "", answers())
-    n1.run("machine", "remove", "m2")
-    confined.stop()
-    confined.start()  # it reports its version at once
-    tap.wait_until(lambda: answers() == ["", ""], 90, "the versions after the removal", pause=0.5)
-
-
-@test(limit=600)
-def in_a_cluster_by_hand_the_members_count(base):
-    for name, binary, wanted in (("new", None, ""), ("old", release.build("0.10.0"), "s1 runs 0.10.0")):
-        os.mkdir(base + "/" + name)
-        server = remote.Server(base + "/" + name)
-        server.binary = binary
-        mount = remote.Remote(server.base, server.endpoint, "m", rig.PATIENT)
-        with contextlib.closing(server), contextlib.closing(mount):
-            server.start()
-            mount.start()
-            answer = why_not(mount.root, dict(os.environ, KEELFS_ROOT=base, ETCDCTL_ENDPOINTS=server.endpoint))
-            expect(wanted in answer and bool(answer) == bool(wanted), "the answer is '%s'" % answer)
 
 
 if __name__ == "__main__":

@@ -2,8 +2,6 @@
  * share_owners_test.py. The exit status is 1 if the result is false. */
 
 #include <stdio.h>
-#include <stdlib.h>
-#include <unistd.h>
 
 #include "cmd/common/child.h"
 #include "cmd/share/owners.h"
@@ -19,8 +17,6 @@ static bool call(const char *name, char **words, int count, struct buf *text)
     if (strcmp(name, "of") == 0) {
         buf_puts(text,
                  owners_of(words[0]) == OWNERS_NAMES ? "names" : "numbers");
-    } else if (strcmp(name, "can-use-names") == 0) {
-        return owners_can_use_names(words[0], text);
     } else if (strcmp(name, "preview") == 0 && count == 2) {
         const size_t files = owners_preview(words[0], form_of(words[1]), text);
         buf_printf(text, "%zu\n", files);
@@ -40,12 +36,7 @@ static bool call(const char *name, char **words, int count, struct buf *text)
 int main(int argc, char **argv)
 {
     scoped_buf text = {0};
-    const char *keelfs = getenv("KEELFS");
-    if (argc < 3 || keelfs == NULL) {
-        return 2;
-    }
-    if (strcmp(argv[1], "status") == 0) { /* the module runs its own program */
-        (void)execv(keelfs, argv);
+    if (argc < 3) {
         return 2;
     }
     child_init();

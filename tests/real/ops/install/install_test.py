@@ -5,7 +5,6 @@ The machines are those of operations_test.py, with a script in place of systemd.
 package_test.py does more, under a real systemd."""
 
 import glob
-import gzip
 import os
 import pathlib
 import re
@@ -56,17 +55,12 @@ def build_packages(base):
 
 
 def check_manual(base, packages, pages):
-    """The pages are installed as they are in the tree, and still have the paths that 0.3.0 installed."""
+    """The pages are installed as they are in the tree."""
     for package in packages:
         subprocess.run(["dpkg-deb", "-x", package, os.path.join(base, "unpacked")], check=True)
     installed = pathlib.Path(base, "unpacked/usr/share/doc/keelfs")
     for page in pages:
         expect_equal((installed / page.relative_to(TOP)).read_bytes(), page.read_bytes(), page.name)
-    expect_equal((installed / "LOCKS.md").read_bytes(), (installed / "docs/guides/LOCKS.md").read_bytes(), "LOCKS.md")
-    expect_equal((installed / "docs/guides/RESTARTS.md").resolve().name, "OUTAGES.md", "the target of a merged page")
-    for former, page in (("FILESYSTEM.md.gz", "docs/reference/FILESYSTEM.md"), ("README.md.gz", "README.md"),
-                         ("TLS.md.gz", "docs/operations/MANUAL-SETUP.md")):
-        expect_equal(gzip.decompress((installed / former).read_bytes()), (installed / page).read_bytes(), former)
 
 
 def run(machine, command):

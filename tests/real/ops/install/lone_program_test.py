@@ -51,9 +51,27 @@ def init_installs_the_units_that_meson_installs(_):
             compared += 1
     expect(compared >= 10, "meson installs only %d units and helpers" % compared)
     expect((root / "usr/local/bin/keelfs").read_bytes() == pathlib.Path(rig.keelfs()).read_bytes(), "the program differs")
-    expect(os.access(root / "usr/local/lib/keelfs/share", os.X_OK), "the helper is not executable")
+    expect(os.access(root / "usr/local/lib/keelfs/backup-copy", os.X_OK), "the helper is not executable")
     expect_equal(os.readlink(root / "sbin/mount.fuse.keelfs"), "/usr/local/bin/keelfs")
     expect("u keelfs" in m.read("etc/sysusers.d/keelfs.conf"), "the user is not declared")
+
+
+@test()
+def an_upgrade_converts_the_shares_of_an_old_release_once(_):
+    m, root = machine_with_systemd()
+    units, share = root / "etc/systemd/system", "keelfs-share@app.service"
+    for directory in (units / "app.service.wants", root / "usr/local/lib/keelfs"):
+        directory.mkdir(parents=True)
+    (units / "multi-user.target.wants").mkdir(exist_ok=True)
+    (units / "app.service.wants" / share).symlink_to("/etc/systemd/system/keelfs-share@.service")
+    for helper in ("share", "leader"):
+        m.write("usr/local/lib/keelfs/" + helper, "#!/bin/sh\n")
+    output = m.attempt("install").stderr
+    expect("never copies its local files again" in output and "now starts at every boot" in output, output)
+    for directory in ("keelfs-seeded", "multi-user.target.wants"):
+        expect((units / directory / share).is_symlink(), "there is no link in " + directory)
+    expect_equal(os.listdir(root / "usr/local/lib/keelfs"), ["backup-copy"], "the helpers")
+    expect(share not in m.attempt("install").stderr, "the second run converts the share again")
 
 
 @test()

@@ -41,6 +41,9 @@ def previous_packages(base, packages, version=release.PREVIOUS):
     for package, name in zip(packages, ("keelfs", "keelfs-server")):
         tree = pathlib.Path(base, "previous-" + name)
         subprocess.run(["dpkg-deb", "-R", package, tree], check=True)
+        if name == "keelfs":
+            for helper in ("share", "leader"):  # only earlier releases have them
+                (tree / "usr/lib/keelfs" / helper).touch(0o755)
         for path in [*tree.glob("usr/lib/systemd/system/*"), *tree.glob("usr/lib/keelfs/*"), tree / "DEBIAN/md5sums"]:
             if path.name in sources:
                 text = released(sources[path.name])

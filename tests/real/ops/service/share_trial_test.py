@@ -4,7 +4,7 @@ what tests/catalogue/README.md says."""
 
 import re
 
-from harness import release, rig, tap
+from harness import rig, tap
 from harness.tap import expect, expect_equal, test
 from share_site import ENABLED, SERVICE, Site, all_run, cluster, expect_held_back, expect_unharmed, first_to_load, init, join
 
@@ -256,29 +256,6 @@ def only_the_leader_of_an_elected_service_loads_a_change(_):
         expect_equal([m.loads() for m in others], [[], []], "the loads of the standbys")
         leader.say("systemctl stop keelfs-leader@app")
         first_to_load(others, "two")
-
-
-@in_the_soak
-def a_machine_of_0_10_does_no_harm(_):
-    with Site(release.build("0.10.0"), rig.keelfs(), rig.keelfs()) as ms:
-        old, *new = ms
-        init(old)
-        old.say("systemctl -q enable --now keelfs-share@app")
-        for m in new:
-            join(m, old)
-            m.say("keelfs share app")
-        tap.settle(QUIET)
-        before = counts(ms)
-        old.edit("one")
-        expect_loads(ms, before, 1, "an edit and its trial")
-        new[0].edit("typo")
-        _, others = expect_held_back(new, "typo")
-        old.follow("keelfs undo /cluster/etc/app", "keelfs undo")  # it takes back the verdict
-        tap.settle(TAKEOVER + QUIET)
-        expect_unharmed(others)
-        old.edit("two")
-        all_run(new, "two")
-        expect_unharmed(others)
 
 
 # --- what counts as a change ---
