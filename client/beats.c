@@ -1,4 +1,4 @@
-/* Receives the member's status without polling for it: a member from 0.11.0 on
+/* Receives the member's status without polling for it: a keelfs member
  * sends it on a stream, at the interval that the polls would have.
  *
  * A beat may wait behind a download on a slow link. So it counts as late only

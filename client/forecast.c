@@ -1,6 +1,6 @@
-/* Keeps the member's latest forecast (lib/kv/forecast.h). Stock etcd, a proxy
- * and members before 0.6.0 send none. With those, the client goes by the alarm
- * in the member's status and by the outcome of its own writes. */
+/* Keeps the member's latest forecast (lib/kv/forecast.h). Stock etcd and a
+ * proxy send none. With those, the client goes by the alarm in the member's
+ * status and by the outcome of its own writes. */
 
 #include "client/internal.h"
 #include "lib/proto/extension.h"

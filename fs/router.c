@@ -139,7 +139,7 @@ static void init(void *userdata, struct fuse_conn_info *conn)
 {
     of_programs(userdata, false)->init(userdata, conn);
     /* This capability is not recorded in fs->wants, so that a reload can take
-     * over a mount of 0.3.0, which did not request it. */
+     * over a mount that did not request it. */
     conn->want |= conn->capable & FUSE_CAP_EXPORT_SUPPORT;
     kernel_protocol = conn->proto_minor;
 }

@@ -3,8 +3,7 @@
  * with or without authentication.
  *
  * From STORE_GUARDS_FORMAT on, the store enforces them when it applies a
- * transaction. With an older data format, each member enforces them before it
- * proposes a transaction. */
+ * transaction. */
 #ifndef STORE_GUARDS_H
 #define STORE_GUARDS_H
 

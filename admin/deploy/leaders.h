@@ -44,9 +44,9 @@ struct leaders_lock {
     const char *name, *machine;
     /* The next candidates, in order. The list ends with "". */
     const char *standbys[LEADERS_STANDBYS_MAX + 1];
-    int64_t standby_count; /* -1 if the member is older than 0.8.0 */
-    const char *waiting;   /* the value of its LEADERS_WAITING key, or "" */
-    const char *program;   /* that holds the lock, or "" if unknown */
+    int64_t standby_count;
+    const char *waiting; /* the value of its LEADERS_WAITING key, or "" */
+    const char *program; /* that holds the lock, or "" if unknown */
 };
 /* Reads a lock from a report. Returns false after the last one. */
 bool leaders_get(const struct buf *report, size_t index,

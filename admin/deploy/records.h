@@ -57,7 +57,6 @@ struct report {
     uint64_t step;
     char error[REPORT_ERROR_SIZE];
 
-    /* Agents of 0.4.0 write none of the following fields. */
     char install[8];               /* "files" or "link" */
     char drift[REPORT_DRIFT_SIZE]; /* the files that were changed by hand */
     char unhealthy[REPORT_HEALTH_SIZE]; /* why the service is unhealthy */

@@ -7,6 +7,8 @@
 #include "lib/base/text.h"
 #include "lib/net/peer/peer_address.h"
 
+#define OLDEST_MOUNT "0.11.0"
+
 /* --- issuing certificates --- */
 
 static void add_ca(const struct agent *a, struct operation *op)
@@ -100,6 +102,18 @@ static enum status store_generation(struct agent *a, const char *id,
                : st;
 }
 
+/* ST_EXISTS is the one refusal at which the mount of an old release stops. */
+static enum status check_release(struct operation *op)
+{
+    if (strverscmp(fields_get(&op->request, "version"), OLDEST_MOUNT) >= 0) {
+        return ST_OK;
+    }
+    return fault_set(&op->why, ST_EXISTS,
+                     "the cluster refuses this machine, which runs a release "
+                     "of keelfs before " OLDEST_MOUNT ": install the members' "
+                     "release here, and start the mount again");
+}
+
 enum status operation_renew(struct agent *a, struct operation *op)
 {
     const char *id = fields_get(&op->request, "id");
@@ -109,7 +123,10 @@ enum status operation_renew(struct agent *a, struct operation *op)
             "a cluster member cannot request a new certificate from another "
             "member: each member renews its own certificate automatically");
     }
-    enum status st = clone_check_caller(a, op);
+    enum status st = check_release(op);
+    if (st == ST_OK) {
+        st = clone_check_caller(a, op);
+    }
     if (st == ST_OK) {
         st = issuance_equip(a, op, id);
     }
@@ -126,7 +143,7 @@ enum status operation_renew(struct agent *a, struct operation *op)
         fields_set_number(&op->machine, "generation", generation);
     }
     if (op->rival == RIVAL_NONE && fields_has(&op->response, "undecided", "")) {
-        pulses_offer(a->pulses, &op->machine, &op->response);
+        pulses_offer(&op->machine, &op->response);
     }
     return is_stored ? ST_OK : store_generation(a, id, &op->machine);
 }

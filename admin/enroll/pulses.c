@@ -22,9 +22,6 @@ struct pulses {
     struct loop_timer *timer;
     int64_t cert_lifetime_s;
     _Atomic int64_t files; /* hash_files(); 0 until it is known */
-    /* A connected member exchanges no sightings. It could recognize no copy of
-     * a machine that sends pulses. */
-    _Atomic bool has_old_member;
 };
 
 /* Returns a hash that is not 0, and that fields_number() can read. */
@@ -49,14 +46,11 @@ void pulses_set_files(struct pulses *p, const struct buf *files)
     p->files = hash_files(files);
 }
 
-void pulses_offer(const struct pulses *p, const struct buf *record,
-                  struct buf *response)
+void pulses_offer(const struct buf *record, struct buf *response)
 {
-    if (!p->has_old_member) {
-        fields_set_number(response, "files", hash_files(response));
-        fields_set_number(response, "record",
-                          shorten(hash_bytes(buf_bytes(record), 0)));
-    }
+    fields_set_number(response, "files", hash_files(response));
+    fields_set_number(response, "record",
+                      shorten(hash_bytes(buf_bytes(record), 0)));
 }
 
 /* Spreads the renewals that a whole fleet needs at once. Each machine has a
@@ -86,7 +80,7 @@ static void count_pulse(struct pulses *p, const char *id, struct bytes record,
         !pki_is_fresh(pulse->expires_s - pki_now_s(), p->cert_lifetime_s);
     reporter_note_call(p->reporter, id, pulse, interval_s);
     ret->interval_s = tenth_s < interval_s ? tenth_s : interval_s;
-    ret->must_renew = rival != RIVAL_NONE || is_changed || p->has_old_member ||
+    ret->must_renew = rival != RIVAL_NONE || is_changed ||
                       (is_outdated && has_turn(p, id, interval_s));
 }
 
@@ -125,7 +119,7 @@ static void send_news(void *arg)
     const int64_t now_ns = loop_now_ns();
     sightings_expire(p->sightings, now_ns);
     sightings_take_news(p->sightings, now_ns, &news);
-    p->has_old_member = !node_send_sightings(p->node, buf_bytes(&news));
+    node_send_sightings(p->node, buf_bytes(&news));
     loop_timer_at(p->timer, now_ns + SECOND_NS);
 }
 

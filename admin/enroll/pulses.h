@@ -23,8 +23,7 @@ enum status pulses_serve(struct pulses *p, const char *user,
 /* Takes the CAs and addresses that a renewal would return now. */
 void pulses_set_files(struct pulses *p, const struct buf *files);
 /* Adds to the response of a renewal the hashes with which the machine may send
- * pulses instead, unless a member would not learn of those. */
-void pulses_offer(const struct pulses *p, const struct buf *record,
-                  struct buf *response);
+ * pulses instead. */
+void pulses_offer(const struct buf *record, struct buf *response);
 
 #endif

@@ -10,8 +10,7 @@ bool elected_services_get(const struct overview *o, size_t index,
     for (size_t i = 0; i < o->machines_count; i++) {
         const struct machine_row *m = &o->machines[i];
         if (m->state == MACHINE_UP && leaders_get(&m->report, 0, ret)) {
-            const int64_t rank = 2 * fields_number(&m->report, "applied") +
-                                 (ret->standby_count >= 0);
+            const int64_t rank = fields_number(&m->report, "applied");
             found = rank > best ? &m->report : found;
             best = rank > best ? rank : best;
         }

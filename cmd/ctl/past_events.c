@@ -56,7 +56,7 @@ static bool add_changes(struct history *h, const Etcdserverpb__WatchResponse *r,
         if (i < r->n_authors) {
             c.author = author_in(r->authors[i]);
         }
-        /* A server before 0.3.0 ignores since_ns, so filter here too. */
+        /* The watch may begin with a revision from before that time. */
         if (h->since_ns != 0 && c.time_ns <= h->since_ns) {
             continue;
         }

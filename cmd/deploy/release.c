@@ -11,10 +11,9 @@
 
 #define OWNER_SIZE 32 /* size of the user and group fields in a tar header */
 /* The entries of an archive have this mtime if release.has_owners is set, and
- * otherwise 0. Agents of 0.4.0 ignore the mtime, and always set the owners. */
+ * otherwise 0. */
 #define HAS_OWNERS_MTIME 1
-/* The top directory has this mtime instead if release.is_file is set. Agents of
- * 0.5.0 use only the last entry's. */
+/* The top directory has this mtime instead if release.is_file is set. */
 #define IS_FILE_MTIME 2
 
 void release_fini(struct release *r)

@@ -45,17 +45,12 @@ static const char *report(const struct buf *unit, const char *start)
 }
 
 static enum verdict judge_running(const struct instance *i,
-                                  enum readiness_use use,
                                   const struct buf *unit, struct fault *ret)
 {
     scoped_buf state = {0};
     buf_printf(&state, LEADERS_STATE "%s", i->name);
-    /* Before 0.11.0, a unit that worked did not say so. */
-    const bool is_trusted = use == READINESS_UNTOUCHED &&
-                            unit_state_of(unit) == UNIT_RUNNING &&
-                            !file_exists(buf_text(&state), "failures");
     if (report(unit, UNIT_LEADING) != NULL) {
-        return is_trusted || file_exists(buf_text(&state), LEADERS_WORKING)
+        return file_exists(buf_text(&state), LEADERS_WORKING)
                    ? say(ret, WORKS, "this machine leads")
                    : say(ret, PENDING,
                          "the service has not started, or not passed its "
@@ -64,8 +59,7 @@ static enum verdict judge_running(const struct instance *i,
     if (report(unit, UNIT_QUEUED) != NULL) {
         return say(ret, WORKS, "this machine is a standby");
     }
-    if (report(unit, UNIT_WORKING) != NULL ||
-        (is_trusted && fields_has(unit, "StatusText", ""))) {
+    if (report(unit, UNIT_WORKING) != NULL) {
         return say(ret, WORKS,
                    i->kind == KIND_RENDERING ? "the file is current"
                                              : "the key exists");
@@ -106,7 +100,7 @@ static enum verdict judge(const struct instance *i, enum readiness_use use,
         return say(ret, PENDING, "systemd has not finished starting the unit");
     }
     if (!fields_has(unit, "ActiveState", "inactive")) {
-        return judge_running(i, use, unit, ret);
+        return judge_running(i, unit, ret);
     }
     const bool is_standby = i->kind == KIND_REGISTRATION &&
                             file_exists(LEADERS_STANDBY_LINKS, i->name);

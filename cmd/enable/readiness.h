@@ -7,7 +7,7 @@
 
 enum readiness_use {
     READINESS_STARTED,  /* the unit has just been started */
-    READINESS_UNTOUCHED /* it was running, possibly with an earlier release */
+    READINESS_UNTOUCHED /* it was running */
 };
 
 /* Keeps signals from ending the process. They end the wait instead. */

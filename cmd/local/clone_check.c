@@ -22,11 +22,7 @@ static void ask_original(const struct machine *m, const char *id,
     (void)pki_write_enrollment(
         fields_get(&settings, "ETCD_INITIAL_ADVERTISE_PEER_URLS"), &addresses);
     buf_printf(&addresses, ",%s", members);
-    ctl_check(pki_find_original(
-                  m->pki, id, buf_text(&addresses),
-                  enroll_is_running(fields_get(&settings, "ETCD_DATA_DIR")),
-                  &why),
-              &why);
+    ctl_check(pki_find_original(m->pki, id, buf_text(&addresses), &why), &why);
 }
 
 /* Asks the members whether this machine is a clone of a running one. They

@@ -321,8 +321,7 @@ bool handover_is_wanted(struct successor *s)
 }
 
 /* Writes the mounts' paths and states to a memfd. It then appends the index and
- * device number of each mount that is in systemd's descriptor store; a new
- * process that runs 0.3.0 refuses a handover with these extra fields. Returns
+ * device number of each mount that is in systemd's descriptor store. Returns
  * the memfd, or -1. */
 static int serialize_mounts(const struct handover *h)
 {
@@ -414,11 +413,6 @@ pid_t handover_old_process(void)
 bool handover_is_offered(void)
 {
     return getenv(VARIABLE) != NULL;
-}
-
-void handover_close_inherited(void)
-{
-    closefrom(SUCCESSOR_FD + 1);
 }
 
 static bool parse_mounts(int fd, struct handover *ret, const int *fds,

@@ -100,9 +100,7 @@ void handover_release(struct successor *s);
 
 /* Returns true if this process was started for a handover. */
 bool handover_is_offered(void);
-/* Returns the other members, as "name=url,…", from the old process. An old
- * process of version 0.2.0 does not send this list; the result is then NULL, or
- * the list that the old process inherited in an earlier handover. */
+/* Returns the other members, as "name=url,…", from the old process, or NULL. */
 const char *handover_others(void);
 /* Like handover_others(), but returns the peer URLs at which the other members
  * connect to this one. */
@@ -111,9 +109,6 @@ const char *handover_own_urls(void);
 const char *handover_listen_urls(void);
 /* Returns the old process's ID, or 0 if it is unknown. */
 pid_t handover_old_process(void);
-/* Closes the descriptors that an old process of version 0.2.0 leaks to this
- * one. Call this before opening anything. */
-void handover_close_inherited(void);
 /* Call this instead at a start that is not a reload. If the container would end
  * with this process, handover_begin() then refuses. */
 void handover_note_start(void);

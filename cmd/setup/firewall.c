@@ -110,7 +110,6 @@ void firewall_check_incoming(struct firewall *f, bool listens)
                             .operation = "connect-back",
                             .body = buf_bytes(&request),
                             .timeout_ms = REQUEST_MS};
-    /* Members before 0.9.0 refuse the operation. */
     if (f->contact == NULL ||
         pki_ask(f->contact, &q, &closed, &unused) != ST_OK) {
         return;

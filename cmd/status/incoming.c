@@ -78,7 +78,7 @@ void incoming_finish(struct incoming *first, struct overview *o)
     for (struct incoming *i = first; i != NULL; i = i->next) {
         const char *name = i->from->name, *address = i->port.address;
         (void)pthread_join(i->thread, NULL);
-        if (i->status != ST_OK) { /* as with a member before 0.9.0 */
+        if (i->status != ST_OK) {
             overview_add_problem(
                 o, SEVERITY_NOTE, "link_unchecked",
                 "%s has not tested a new connection to this machine", name);

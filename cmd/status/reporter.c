@@ -114,9 +114,8 @@ static int64_t look(struct watch *w)
     struct overview o = {.state = CLUSTER_QUORUM};
     scoped_buf report = {0};
     buf_clear(&w->daemons);
-    const enum services_look result =
-        services_look(&w->machine, &o, &w->daemons);
-    bool polls = result != SERVICES_READ || w->units_watch < 0;
+    const bool is_read = services_look(&w->machine, &o, &w->daemons);
+    bool polls = !is_read || w->units_watch < 0;
     for (size_t i = 0; i < o.services_count; i++) {
         polls |= needs_polling(&o.services[i]);
         if (strcmp(o.services[i].kind, "share") == 0) {
@@ -128,7 +127,7 @@ static int64_t look(struct watch *w)
     buf_clear(&w->mounts);
     service_report_write(rows, count - o.services_count, SIZE_MAX, &w->mounts);
     const bool has_held = hold_back(w, rows, count);
-    if (result != SERVICES_UNREAD) {
+    if (is_read) {
         service_report_write(rows, count, SERVICE_REPORT_MAX, &report);
     }
     overview_fini(&o);

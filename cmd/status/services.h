@@ -14,17 +14,11 @@
 /* Fills o->services, and adds their problems. */
 void services_check(const struct machine *m, struct overview *o);
 
-enum services_look {
-    SERVICES_READ,
-    /* A unit runs another program than this one, such as that of 0.10.0, and
-     * so may not announce a new status text. */
-    SERVICES_SILENT,
-    SERVICES_UNREAD /* systemd does not respond */
-};
-/* The same without waiting for a problem to pass. Appends the names of the
- * services that the rows depend on, each ended by a NUL. */
-enum services_look services_look(const struct machine *m, struct overview *o,
-                                 struct buf *daemons);
+/* The same without waiting for a problem to pass. Returns false if systemd does
+ * not respond. Appends the names of the services that the rows depend on, each
+ * ended by a NUL. */
+bool services_look(const struct machine *m, struct overview *o,
+                   struct buf *daemons);
 /* Returns the rows of this machine's mounts, followed by o->services. */
 struct service_row *services_with_mounts(const struct machine *m,
                                          struct overview *o, size_t *ret_count);

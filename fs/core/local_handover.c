@@ -1,7 +1,6 @@
 /* Saves and restores the names that exist only on this mount, and the delayed
- * renames, for a handover. They are listed by key, in the format of 0.3.0. That
- * release had no inode for some local names, so loading creates the missing
- * inodes. */
+ * renames, for a handover. They are listed by key, and loading creates any
+ * missing inode. */
 
 #include "fs/core/local.h"
 #include "fs/core/serialize.h"
@@ -64,9 +63,6 @@ void fs_locals_carry(struct fs_carry *c)
 {
     struct fs *fs = c->fs;
     bool present = fs->options.plain_keys;
-    if (c->version < FS_CARRY_LOCAL_NAMES) {
-        return;
-    }
     CARRY(c, present);
     if (!present || !fs->options.plain_keys) {
         /* Without keys=plain, the saved local names would be lost. */

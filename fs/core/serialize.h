@@ -14,32 +14,15 @@
 #include "lib/kv/attr_record.h"
 
 /* Each change to the format needs a new version, and a new field is read only
- * from that version on. All versions are read.
- * Release 0.3.0 reads up to version 4, so a higher version prevents a reload
- * back to that release. */
-#define FS_CARRY_VERSION_MIN 2 /* written by release 0.2.0 */
-/* The version that added fs_node.written_ns. */
-#define FS_CARRY_WRITTEN_TIMES 3
-/* The version that added fs_node.state, fs_node.last_value and fs_op.raises. */
-#define FS_CARRY_END_REASONS 3
-/* The version that added local names (fs/core/local.h). */
-#define FS_CARRY_LOCAL_NAMES 4
-/* The version that added fs.stale_since_s. */
-#define FS_CARRY_STALE 4
-/* The version that added the name IDs of fs/core/links.h. Only a mount with
- * hard links needs them, and such a mount cannot go back to 0.3.0 anyway. */
-#define FS_CARRY_NAME_IDS 5
-/* The version that added fs/file/pages.h. A mount that allows shared mappings
- * always writes it, because 0.3.0 could not serve them safely. */
-#define FS_CARRY_PAGES 5
-/* The version that writes a value once, however many open files in .keelfs/at
- * share it. Release 0.4.0 reads up to version 5. */
-#define FS_CARRY_PAST_VALUES 6
-/* The version whose write buffers may be sparse (fs/file/sparse.h). */
-#define FS_CARRY_SPARSE      6
+ * from that version on. The last release's versions are read: 0.11.0 writes 4
+ * to 6. */
+#define FS_CARRY_VERSION_MIN 4
+#define FS_CARRY_NAME_IDS    5 /* fs/core/links.h */
+#define FS_CARRY_PAGES       5 /* fs/file/pages.h */
+#define FS_CARRY_PAST_VALUES 6 /* shared values of .keelfs/at */
+#define FS_CARRY_SPARSE      6 /* fs/file/sparse.h */
 #define FS_CARRY_VERSION_MAX 6
-/* The version that is written unless a mount needs another, and always for the
- * journal. */
+/* For the journal and the terms. */
 #define FS_CARRY_VERSION_USUAL FS_CARRY_PAGES
 
 struct fs_carry {
@@ -103,16 +86,12 @@ void fs_carry_held(struct fs_carry *c, struct fs_node **n);
  * first, because the other modules refer to them. */
 void fs_nodes_carry(struct fs_carry *c);
 void fs_handles_carry(struct fs_carry *c);
-/* Whether fs_handles_carry() needs FS_CARRY_SPARSE. */
-bool fs_has_sparse_buffers(const struct fs *fs);
 void fs_listings_carry(struct fs_carry *c);
 void fs_inheritance_carry(struct fs_carry *c);
 void fs_coherence_carry(struct fs_carry *c);
 void fs_locks_carry(struct fs_carry *c);
 void fs_ops_carry(struct fs_carry *c);
 void fs_control_carry(struct fs_carry *c);
-/* Whether fs_control_carry() needs FS_CARRY_PAST_VALUES. */
-bool fs_control_shares_values(const struct fs *fs);
 void fs_locals_carry(struct fs_carry *c);
 
 /* --- records of the journal (fs/recovery.c) --- */

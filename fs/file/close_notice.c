@@ -310,11 +310,10 @@ static struct fs_close_notice *notice_load(struct fs *fs, uint32_t uid)
 
 void fs_close_notice_carry(struct fs_carry *c, struct fs_handle *h)
 {
-    /* Encode the notice as its user's uid plus 1, or 0 if there is none.
-     * Release 0.3.0 writes 0 in this field and ignores it when reading. */
+    /* Encode the notice as its user's uid plus 1, or 0 if there is none. */
     uint64_t user = h->notice != NULL ? (uint64_t)h->notice->uid + 1 : 0;
     CARRY(c, user);
-    if (c->loads && user != 0 && c->version > FS_CARRY_VERSION_MIN) {
+    if (c->loads && user != 0) {
         h->notice = notice_load(c->fs, (uint32_t)(user - 1));
     }
 }

@@ -107,9 +107,9 @@ static bool keeps_directory(const struct fs_revision *t, struct bytes from,
 }
 
 /* Whether the revision really moved the whole directory. This must be checked
- * because a transaction can contain other changes, and a member of 0.3.0 does
- * not validate kv_event.along. A move from outside the prefix cannot be checked
- * and affects no inodes, so it is accepted. */
+ * because a transaction can contain other changes, and revisions of format 3
+ * have an unchecked kv_event.along. A move from outside the prefix cannot be
+ * checked and affects no inodes, so it is accepted. */
 static bool is_whole(const struct fs_revision *t, const struct fs_move *m)
 {
     struct kv_item item;

@@ -68,9 +68,7 @@ static void carry_op(struct fs_carry *c, struct fs_op *op)
     fs_carry_held(c, &op->node);
     fs_carry_held(c, &op->other_node);
     CARRY(c, op->revision);
-    if (c->version >= FS_CARRY_END_REASONS) {
-        CARRY(c, op->raises);
-    }
+    CARRY(c, op->raises);
     if (c->is_journal) {
         CARRY(c, op->added);
         CARRY(c, op->told);

@@ -235,7 +235,7 @@ struct kv_move {
                          keys of two directories, neither inside the other */
     /* `from` stays, and `to` becomes a hard link to it (links.h). Nothing
      * happens if `to` exists or the file has KV_LINKS_MAX names. Needs format
-     * 4, else ST_OLD_MEMBER; a server before 0.4.0 returns ST_KEY_NOT_FOUND.
+     * 4, else ST_OLD_MEMBER.
      * ST_INVALID with another flag, a directory marker or a lock record. */
     bool link;
 };

@@ -29,11 +29,9 @@ enum status pki_refuse_copy(const char *address, struct fault *reterr) MUST_USE;
 /* Checks whether this machine is a copy of the member `id`, whose files are in
  * `dir`. Returns ST_EXISTS if that member responds at one of these enrollment
  * addresses with a different site (the hash that pki_site() computes), and
- * ST_OK otherwise. A server of 0.3.0 reports no site. If such a server has this
- * machine's key and `runs_here` is false, the result is also ST_EXISTS. The
- * call blocks. */
+ * ST_OK otherwise. The call blocks. */
 enum status pki_find_original(const char *dir, const char *id,
-                              const char *addresses, bool runs_here,
+                              const char *addresses,
                               struct fault *reterr) MUST_USE;
 
 #endif

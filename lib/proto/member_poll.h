@@ -1,4 +1,4 @@
-/* From 0.6.0 on, a member paces the clients that poll its member list, with one
+/* A member paces the clients that poll its member list, with one
  * more extension field (extension.h):
  *
  *   MemberListRequest    1190 = 1: the client polls

@@ -20,7 +20,6 @@
 #define SPACING        400
 #define REJOIN_SPACING 20
 #define SPACING_MAX_NS (SECOND_NS * 24 * 3600)
-#define NEWEST_VERSION 5 /* of the peer protocol, which has is_newest */
 
 /* No other revision can stand in for the compact revision, since a difference
  * may have been overwritten. */
@@ -83,7 +82,7 @@ void check_on_ask(struct upkeep *u, uint64_t from, struct bytes body)
     const uint64_t number = read_u64(&r);
     const int64_t revision = (int64_t)read_u64(&r);
     const uint64_t index = read_u64(&r);
-    const bool is_newest = r.left.size > 0 && read_u8(&r) == 1;
+    const bool is_newest = read_u8(&r) == 1;
     if (!reader_done(&r) || revision <= 0 || c->asked_out || u->node->broken) {
         return; /* busy with another question: that leader counts without us */
     }
@@ -221,9 +220,7 @@ static void ask(struct upkeep *u, int64_t now_ns)
         write_u64(&frame, c->number);
         write_u64(&frame, (uint64_t)c->revision);
         write_u64(&frame, c->index);
-        if (node_peer_version(u->node, member) >= NEWEST_VERSION) {
-            write_u8(&frame, c->is_newest);
-        }
+        write_u8(&frame, c->is_newest);
         node_say(u->node, member, &frame);
     }
 }

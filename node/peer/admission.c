@@ -41,8 +41,8 @@ static enum admission check_stranger(const struct replica *r,
     if (directories_are_deliberate(d)) {
         return has_met ? ADMISSION_CONTRADICTED : ADMISSION_FOREIGN;
     }
-    /* Before 0.6.0, --force-new-cluster kept the directory's ID. Before 0.5.0,
-     * a peer had no IDs to present. */
+    /* Before 0.6.0, --force-new-cluster kept the directory's ID. A peer that
+     * has lost its record presents no ID. */
     const bool was_forced = replica_membership(r)->ignored_index != 0;
     return !was_forced && (has_met || presented.sender == 0)
                ? ADMISSION_CONTRADICTED

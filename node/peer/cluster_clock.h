@@ -17,8 +17,6 @@
 #include "lib/base/buf.h"
 #include "node/peer/topic.h"
 
-#define CLUSTER_CLOCK_VERSION 5 /* of the peer protocol */
-
 struct cluster_clock;
 
 /* send() returns false if the member cannot receive the message now. */

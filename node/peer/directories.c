@@ -47,8 +47,7 @@ struct peer_directories directories_for(const struct directories *d,
                                      .receiver = recorded(d, member)};
 }
 
-/* Releases before 0.5.0 present no ID, and a member may return to one of them
- * until the whole cluster is upgraded. */
+/* An ID is 0 if it is not known. */
 static bool differ(uint64_t a, uint64_t b)
 {
     return a != 0 && b != 0 && a != b;

@@ -66,7 +66,7 @@ static bool too_many_have_failed(const struct replica *r)
     size_t left = 0;
     for (size_t i = 0; i < conf->voters_count; i++) {
         left += !has_failed(&r->contact, conf->voters[i]) ||
-                replica_peer_version(r, conf->voters[i]) != 0;
+                replica_is_connected(r, conf->voters[i]);
     }
     return left <= conf->voters_count / 2;
 }

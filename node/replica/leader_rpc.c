@@ -8,7 +8,6 @@
  *     u8 1, the sender's membership command
  *           (node/replica/members/membership.h)
  *     u8 2, u64 number, sized name of a status: a refusal
- *     (3 is retired: only 0.1.0 sent it)
  *
  * The lease requests of one loop iteration share a frame, and so do the
  * responses. */
@@ -176,7 +175,7 @@ void questions_route(struct replica *r)
         list_splice(&t->queued, &t->forwarded);
     }
     if (r->clock.now_ns >= t->order_again_ns && leader != RAFT_NONE &&
-        !replica_leads(r) && replica_peer_version(r, leader) != 0) {
+        !replica_leads(r) && replica_is_connected(r, leader)) {
         /* Resending is safe, because the leader drops duplicates. */
         list_splice(&t->queued, &t->ordered);
     }

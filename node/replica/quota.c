@@ -23,9 +23,6 @@ enum status replica_encode_quota(struct replica *r,
                                  const struct store_stamp *stamp,
                                  const struct pending *p)
 {
-    if (stamp->format < STORE_QUOTAS_FORMAT) {
-        return ST_OLD_MEMBER;
-    }
     store_encode_quota(stamp, &call_of(p)->change, &r->command);
     return ST_OK;
 }

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""What the generator does not reach: a cluster with a 0.3.0 member, and an honest mount that meets the limits."""
+"""What the generator does not reach: an honest mount that meets the limits."""
 
 import contextlib
 import fcntl
@@ -7,8 +7,8 @@ import os
 
 import layout
 from deployment import Deployment
-from harness import calls, release, remote, rig, tap
-from harness.tap import expect, expect_equal, test
+from harness import calls, remote, rig, tap
+from harness.tap import expect_equal, test
 from messages import Message
 from rpc import Client, Request
 
@@ -39,29 +39,6 @@ def lock(client, number, lease, text=b"all\nmember 1\n"):
 
 
 # At least one of the two new members is a follower, which would otherwise leave its refusals to the log.
-@test(limit=600, soak=release.THIRD_IN_SOAK)
-def new_members_guard_a_cluster_that_has_format_3(base):
-    old = release.build("0.3.0")
-    with deployed(base, [old, None, None]) as site, open(site.mounts[0] + b"/db/held") as held:
-        own, foreign, counted = (os.stat(site.mounts[0] + key).st_ino for key in (OWN, FOREIGN, b"/db/leader"))
-        before = set(os.listdir(site.mounts[0] + b"/.keelfs/leases"))
-        fcntl.flock(held, fcntl.LOCK_EX)
-        session, = (int(name, 16) for name in set(os.listdir(site.mounts[0] + b"/.keelfs/leases")) - before)
-        for member in (1, 2):
-            with log_in(site, member, b"writer") as user:
-                short, long = (user.ask("Lease/LeaseGrant", "LeaseGrantRequest", TTL=ttl)["ID"] for ttl in (60, 3600))
-                nested = Message("Move", source=OWN, target=layout.PREFIX + b"x/f", exchange=True, along=2)
-                request = Message("TxnRequest", success=[Message("RequestOp", move=nested)])
-                expect(not user.send(Request("KV/Txn", request)).accepted, "an exchange of nested directories")
-                expect(not lock(user, own, long), "a lock under a long lease")
-                expect(not lock(user, own, short, b"junk\n"), "a malformed record")
-                expect(lock(user, own, short), "a lock on the user's own file")
-                for number in (foreign, counted):
-                    expect(put(user, OWN, set_attrs=True, attrs=layout.attributes({1: number})), "a put")
-                    expect(not lock(user, number, short), "a lock on the file with the number %d" % number)
-            expect(not put(site.roots[member], OWN, lease=session), "a key in a 0.3.0 member's lock session")
-
-
 @test(limit=300)
 def a_read_only_mount_locks_more_files_than_its_burst_allows(base):
     """Each non-blocking lock succeeds, and excludes another mount."""

@@ -45,7 +45,7 @@ static const Etcdserverpb__StatusResponse *request_status(void)
     if (r->historybudget[0] == '\0') {
         ctl_fail(CTL_BAD_FEATURE,
                  "the server at %s does not support 'keelfs history-budget': "
-                 "the server must run keelfs 0.3.0 or later",
+                 "the server must run keelfs",
                  session_current_endpoint());
     }
     return r;

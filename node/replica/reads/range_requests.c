@@ -18,9 +18,7 @@
 #include "node/replica/replica_internal.h"
 #include "store/auth.h"
 
-#define FORMAT_MIN     4 /* older members do not know range leases */
-#define FORMAT_HOLDERS 5
-#define REQUESTS_MAX   4096
+#define REQUESTS_MAX 4096
 /* The number of writes whose holders the leader can remember. */
 #define WRITERS_MAX 1024
 
@@ -43,13 +41,7 @@ struct request {
 
 static bool is_enabled(const struct replica *r)
 {
-    return r->options.range_lease_ns > 0 && r->read_leases != NULL &&
-           replica_format(r) >= FORMAT_MIN;
-}
-
-static bool knows_holders(const struct replica *r)
-{
-    return is_enabled(r) && replica_format(r) >= FORMAT_HOLDERS;
+    return r->options.range_lease_ns > 0 && r->read_leases != NULL;
 }
 
 static struct buf begin_frame(uint8_t type, uint64_t id, uint64_t number)
@@ -187,7 +179,7 @@ static void add_writer(struct replica *r, struct range_writer w)
 void replica_announce_holder(struct replica *r, const struct pending *p)
 {
     const uint64_t holder = container_of(p->call, struct kv_txn, call)->holder;
-    if (holder == 0 || !knows_holders(r)) {
+    if (holder == 0 || !is_enabled(r)) {
         return;
     }
     if (replica_leads(r)) {
@@ -228,7 +220,7 @@ void replica_request_range(struct replica *r, struct pending *p)
     struct kv_range *read = read_of(p);
     const struct kv_range_lease *lease = &read->lease;
     read->lease.granted_ns = 0;
-    read->lease.knows_holder = lease->holder != 0 && knows_holders(r);
+    read->lease.knows_holder = lease->holder != 0 && is_enabled(r);
     if (lease->wanted_ns <= 0 || p->place != PENDING_QUEUED ||
         read->spec.serializable || read->call.last_known || !is_enabled(r) ||
         !replica_has_state(r) || !replica_has_way(r) || !is_allowed(r, read)) {

@@ -89,7 +89,7 @@ TEST(frame, is_no_longer_than_its_type_may_be)
 TEST(frame, greetings_come_back)
 {
     struct peer_hello hello = {.version_min = 1,
-                               .version_max = 7,
+                               .version_max = 9,
                                .cluster_id = UINT64_MAX,
                                .from = 1,
                                .to = UINT64_MAX - 5,
@@ -100,7 +100,7 @@ TEST(frame, greetings_come_back)
     peer_hello_put(&b, &hello);
     EXPECT(b.size <= PEER_CONTROL_SIZE_MAX);
     EXPECT_INT(peer_hello_read(buf_bytes(&b), &back, NULL), ST_OK);
-    EXPECT_INT(back.version_max, 7);
+    EXPECT_INT(back.version_max, 9);
     EXPECT_INT(back.cluster_id, hello.cluster_id);
     EXPECT_INT(back.from, hello.from);
     EXPECT_INT(back.to, hello.to);
@@ -122,10 +122,9 @@ TEST(frame, versions_without_overlap_are_told_apart_from_nonsense)
         uint16_t min, max;
         enum status st;
     } cases[] = {{1, 1, ST_UNSUPPORTED}, /* 0.1.0 */
-                 {1, 2, ST_UNSUPPORTED}, /* 0.2.0 */
-                 {1, 3, ST_OK},          /* 0.3.0 */
+                 {3, 7, ST_UNSUPPORTED}, /* 0.10.0 */
+                 {3, 8, ST_OK},          /* 0.11.0 */
                  {1, UINT16_MAX, ST_OK},
-                 {2, 3, ST_OK},
                  {PEER_VERSION_MAX + 1, PEER_VERSION_MAX + 2, ST_UNSUPPORTED},
                  {0, 0, ST_UNSUPPORTED},
                  {2, 1, ST_INVALID}};

@@ -213,9 +213,9 @@ TEST(auth, a_follower_catches_up_before_it_denies_a_large_value)
     rig_end(&r);
 }
 
-/* --- the switch to the data format for many users --- */
+/* --- many users --- */
 
-/* Adds a user of 400 KiB: two fit into 1 MiB, and three into the reserve. */
+/* Adds a user of 400 KiB. */
 static void ask_large(struct rig *r, struct asked *a, const char *user,
                       size_t room_bytes)
 {
@@ -237,40 +237,14 @@ static const char *add_large(struct rig *r, const char *user, size_t room_bytes)
     return rig_trace(r);
 }
 
-/* Danger: a small cluster can no longer go back to 0.10.0. */
-TEST(auth, format_8_starts_only_with_a_change_that_needs_it)
+TEST(auth, users_may_exceed_1_MiB_but_not_their_limit)
 {
     struct rig r = {0};
     begin(&r);
     EXPECT_TEXT(add_large(&r, "a", 1), "auth OK\n");
     EXPECT_TEXT(add_large(&r, "b", 1), "auth OK\n");
-    EXPECT_TEXT(add_large(&r, "b", 1), "auth USER_EXISTS\n");
     EXPECT_TEXT(add_large(&r, "c", 8 << 20), "auth TOO_LARGE\n");
-    EXPECT_TEXT(add_large(&r, "c", 0), "auth OK\n"); /* in the reserve */
-    EXPECT_INT(store_format(r.store), 7);
-    EXPECT_TEXT(add_large(&r, "d", 0), "auth OK\n");
-    EXPECT_INT(store_format(r.store), 8);
-    rig_crash(&r);
-    rig_start(&r);
-    rig_settle(&r);
-    (void)rig_trace(&r);
-    EXPECT_INT(replica_format(r.replica), 8);
-    EXPECT_TEXT(add_large(&r, "d", 0), "auth USER_EXISTS\n");
-    rig_end(&r);
-}
-
-/* Danger: a change is refused, because it still fitted when it was proposed. */
-TEST(auth, concurrent_changes_cross_the_old_limit)
-{
-    struct rig r = {0};
-    struct asked a[4];
-    static const char *const names[] = {"a", "b", "c", "d"};
-    begin(&r);
-    for (size_t i = 0; i < count_of(a); i++) {
-        ask_large(&r, &a[i], names[i], 1);
-    }
-    rig_settle(&r);
-    EXPECT_TEXT(rig_trace(&r), "auth OK\nauth OK\nauth OK\nauth OK\n");
-    EXPECT_INT(store_format(r.store), 8);
+    EXPECT_TEXT(add_large(&r, "c", 1), "auth OK\n");
+    EXPECT_TEXT(add_large(&r, "d", 1), "auth OK\n");
     rig_end(&r);
 }

@@ -492,14 +492,14 @@ TEST(forward, a_format_starts_once_every_member_supports_it)
     struct rig r;
     begin(&r);
     rig_elect(&r);
-    r.versions_behind = STORE_FORMAT_MAX;        /* not connected */
-    EXPECT_INT(format_after_write(&r, "/a"), 3); /* the format of 0.3.0 */
-    for (unsigned version = 3; version <= STORE_FORMAT_MAX; version++) {
+    r.versions_behind = STORE_FORMAT_MAX; /* not connected */
+    EXPECT_INT(format_after_write(&r, "/a"), REPLICA_FORMAT_MIN);
+    for (unsigned version = REPLICA_FORMAT_MIN; version <= STORE_FORMAT_MAX;
+         version++) {
         r.versions_behind = STORE_FORMAT_MAX - version;
-        EXPECT_INT(format_after_write(&r, "/a"),
-                   version < 7 ? version : 7); /* 8 is only for many users */
+        EXPECT_INT(format_after_write(&r, "/a"), version);
     }
     r.versions_behind = STORE_FORMAT_MAX;
-    EXPECT_INT(replica_format(r.replica), 7);
+    EXPECT_INT(replica_format(r.replica), STORE_FORMAT_MAX);
     rig_end(&r);
 }

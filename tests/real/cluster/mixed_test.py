@@ -10,7 +10,6 @@ import mmap
 import os
 import random
 import re
-import signal
 import struct
 import subprocess
 import time
@@ -24,8 +23,7 @@ NEEDS = ("etcdctl", "flock")
 IN_PLACE = re.compile(r"(the state of entry|the Raft snapshot at index) \d+ is in place")  # released, current
 NEW = None  # as a member's binary: rig.keelfs()
 WRITES = 10  # of each writer, before and after an event
-FIRST_RELEASE = "needs a build of 0.1.0"
-ADVICE = "upgrade every member to 0.3.0 first, or stop all members"
+ADVICE = "stop all members, and start them with the new release"
 
 
 class Writer:
@@ -141,16 +139,6 @@ def touch_everything(root: str, folder: str) -> None:
     os.rename(top, top + "-moved")
 
 
-def rename_keeps_time(root: str) -> bool:
-    """True from format 3 on, false in earlier formats."""
-    folder = "%s/dir%s" % (root, calls.attribute(root, "revision"))
-    os.mkdir(folder)
-    calls.put(folder + "/file", b"1\n")
-    before = os.stat(folder).st_mtime_ns
-    os.rename(folder, folder + "-moved")
-    return os.stat(folder + "-moved").st_mtime_ns == before
-
-
 def upgrade(base: str, old: str) -> None:
     with Mixed(base, old, old, old) as c:
         leader, (first, second) = c.followers()
@@ -172,7 +160,6 @@ def upgrade(base: str, old: str) -> None:
         c.led_by(leader)
         c.write(c.members)                     # the last old member leads the others
         touch_everything(second.root, "three")
-        expect(rename_keeps_time(second.root), "format 3 is not used beside an old member")
         c.expect_same()
         c.write([first, second], lambda: c.restart(leader, NEW))
         touch_everything(leader.root, "four")
@@ -252,67 +239,6 @@ def the_previous_release_opens_the_data_of_a_fully_upgraded_cluster(base):
         c.write(c.members)
         c.expect_same()
         c.expect_kept()
-        c.stop()
-
-
-@test(limit=1200, needs=NEEDS, soak=release.NINTH_IN_SOAK)
-def a_cluster_of_the_ninth_release_is_upgraded_member_by_member_under_writes(base):
-    upgrade(base, release.build("0.9.0"))
-
-
-@test(limit=1200, needs=NEEDS, soak=release.EIGHTH_IN_SOAK)
-def a_cluster_of_the_eighth_release_is_upgraded_member_by_member_under_writes(base):
-    upgrade(base, release.build("0.8.0"))
-
-
-@test(limit=1200, needs=NEEDS, soak=release.SEVENTH_IN_SOAK)
-def a_cluster_of_the_seventh_release_is_upgraded_member_by_member_under_writes(base):
-    upgrade(base, release.build("0.7.0"))
-
-
-@test(limit=1200, needs=NEEDS, soak=release.SIXTH_IN_SOAK)
-def a_cluster_of_the_sixth_release_is_upgraded_member_by_member_under_writes(base):
-    upgrade(base, release.build("0.6.0"))
-
-
-@test(limit=1200, needs=NEEDS, soak=release.SIXTH_IN_SOAK)
-def the_new_format_stays_and_the_sixth_release_refuses_it(base):
-    old = release.build("0.6.0")
-    with Mixed(base, NEW, NEW, NEW) as c:
-        leader, (first, second) = c.followers()
-        tap.wait_until(lambda: rename_keeps_time(leader.root), 60, "the new format", pause=0.1)
-        c.agree(60)
-        expect_equal(second.stop(60), 0, "exit status")
-        expect(rename_keeps_time(first.root), "the new format ended when a member stopped")
-        moved = os.open(os.path.join(first.root, max(os.listdir(first.root)), "file"), os.O_RDONLY)
-        before = os.fstat(moved)
-        hand_over(first)
-        expect_equal(os.fstat(moved).st_mtime_ns, before.st_mtime_ns, "a moved file's time after a handover")
-        os.close(moved)
-        second.binary = old
-        second.spawn()
-        expect_equal(second.reap(60), 1, "exit status of 0.6.0")
-        expect("the store has format 7" in second.output(), "it said: " + second.output())
-        second.binary = NEW
-        second.start(60)
-        c.expect_same()
-        c.stop()
-
-
-@test(limit=1200, needs=NEEDS, soak=release.THIRD_IN_SOAK)
-def a_cluster_of_the_third_release_is_upgraded_member_by_member_under_writes(base):
-    upgrade(base, release.build("0.3.0"))
-
-
-@test(limit=600, needs=NEEDS, soak=release.THIRD_IN_SOAK)
-def hard_links_begin_with_the_last_upgrade(base):
-    with Mixed(base, NEW, NEW, release.build("0.3.0")) as c:
-        new, _, old = c.members
-        calls.put(new.root + "/f", b"v")
-        expect_equal(calls.errno_of(os.link, new.root + "/f", new.root + "/g"), "EPERM")
-        c.restart(old, NEW)
-        tap.wait_until(lambda: calls.errno_of(os.link, new.root + "/f", new.root + "/g") == "ok", 60, "a link")
-        expect_equal(os.stat(old.root + "/f").st_nlink, 2)
         c.stop()
 
 
@@ -463,8 +389,9 @@ def warnings(m: cluster.Member, words: str) -> list:
     return [line for line in m.output().splitlines() if words in line and "warn" in line.lower()]
 
 
-def is_refused(base: str, old: str) -> None:
-    """It also follows the advice, which needs a build of 0.3.0."""
+@test(limit=300, needs=NEEDS, soak=release.IN_SOAK)
+def a_member_of_an_older_release_is_refused_with_advice(base):
+    old = release.build("0.10.0")
     with Mixed(base, old, old, old) as c:
         early, second, last = c.members
         c.write(c.members)
@@ -479,16 +406,10 @@ def is_refused(base: str, old: str) -> None:
         tap.wait_until(lambda: second.said(ADVICE), 60, "the advice in the log of an old member")
         c.write([second, last])
 
-        early.kill()
-        early.binary = release.build("0.3.0")
-        early.start(60)
-        c.restart(second, early.binary)
-        c.led_by(early)
-        c.restart(second, NEW)       # too early again: its writes reach the last old member through 0.3.0
-        c.write([early, second])
-        expect_equal(last.reap(60), 1, "exit status of the last old member")
-        last.binary = NEW
-        last.start(60)
+        for m in c.members:
+            m.kill()
+            m.binary = NEW
+        c.start()
         c.expect_same()
         c.expect_kept()
         c.stop()
@@ -502,89 +423,20 @@ def stop_all_and_upgrade(base: str, old: str) -> None:
             m.kill()  # so that the new program replays the old log
             m.binary = NEW
         c.start([first, second])
-        expect(rename_keeps_time(first.root), "format 3 waits for the absent member")
         calls.put(second.root + "/large", bytes(3000000))
         late.start(60)
         c.write(c.members)
         c.expect_same()
         c.expect_kept()
-        expect_equal(late.stop(60), 0, "exit status")
-        late.binary = release.build("0.6.0")
-        late.spawn()
-        expect_equal(late.reap(60), 1, "exit status of 0.6.0")
-        expect("the store has format 7" in late.output(), "it said: " + late.output())
-
-
-@test(limit=300, needs=NEEDS, soak=release.SECOND_IN_SOAK)
-def a_member_of_the_second_release_is_refused_with_advice(base):
-    is_refused(base, release.build("0.2.0"))
-
-
-@test(limit=300, needs=NEEDS, soak=release.SECOND_IN_SOAK)
-def a_stopped_cluster_of_the_second_release_starts_with_this_one(base):
-    stop_all_and_upgrade(base, release.build("0.2.0"))
-
-
-@test(limit=1200, needs=NEEDS, soak=FIRST_RELEASE)
-def a_member_of_the_first_release_is_refused_with_advice(base):
-    is_refused(base, release.build("0.1.0"))
-
-
-@test(limit=1200, needs=NEEDS, soak=FIRST_RELEASE)
-def a_stopped_cluster_of_the_first_release_starts_with_this_one(base):
-    stop_all_and_upgrade(base, release.build("0.1.0"))
-
-
-@test(limit=600, needs=NEEDS, soak=release.THIRD_IN_SOAK)
-def the_third_release_at_an_older_format_works_beside_this_one(base):
-    with Mixed(base, *[release.build("0.2.0")] * 3) as c:
-        old, new, late = c.members
-        c.write(c.members)
-        c.stop()
-        for m in c.members:
-            m.binary = release.build("0.3.0")
-        c.start([old, new])
-        expect(not rename_keeps_time(old.root), "0.3.0 started format 3 without the absent member")
-        c.restart(new, NEW)
-        for leader in (old, new):
-            c.led_by(leader)
-            for m in (new, old):
-                touch_everything(m.root, "%s-under-%s" % (m.name, leader.name))
-                expect(rename_keeps_time(m.root), "no format 3 on " + m.name)
-        late.start(60)
-        c.write(c.members)
-        c.expect_same()
-        c.expect_kept()
         c.stop()
 
 
-@test(limit=300, needs=NEEDS, soak=release.SECOND_IN_SOAK)
-def a_reload_from_the_second_release_works_and_one_back_is_refused(base):
-    program = os.path.join(base, "keelfs")
-    os.symlink(release.build("0.2.0"), program)
-    m = cluster.Member(base, 1, free_ports(1), ["--listen-client-urls", "http://127.0.0.1:0",
-                                                "--advertise-client-urls", "http://127.0.0.1:1"])
-    m.binary = program
-
-    def install(binary: str) -> None:
-        os.unlink(program)
-        os.symlink(binary, program)
-    with contextlib.closing(m):
-        m.start(60)
-        touch_everything(m.root, "before")
-        with open(m.root + "/log", "ab", buffering=0) as log:
-            log.write(b"old\n")
-            install(rig.keelfs())
-            hand_over(m)
-            touch_everything(m.root, "after")  # in format 7
-            for failures, version in enumerate(("0.6.0", "0.2.0"), 1):
-                install(release.build(version))
-                os.kill(m.pid, signal.SIGUSR2)
-                tap.wait_until(lambda n=failures: m.output().count("the old server process keeps running") == n, 60,
-                               "the failure of the reload")
-                log.write(b"new\n")
-        expect_equal(calls.read(m.root + "/log"), b"old\nnew\nnew\n", "the file that stayed open")
-        expect_equal(m.stop(60), 0, "exit status")
+@test(limit=1200, needs=NEEDS, soak=release.IN_SOAK)
+def a_stopped_cluster_of_each_older_release_starts_with_this_one(base):
+    for version in list(release.COMMITS)[:-1]:
+        tap.note("release " + version)
+        os.mkdir(place := os.path.join(base, version))
+        stop_all_and_upgrade(place, release.build(version))
 
 
 def surroundings(_: object) -> rig.NoNode:

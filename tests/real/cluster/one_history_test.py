@@ -117,7 +117,7 @@ def former_members_do_not_stop_a_restored_member(base):
         expect(second.alive(), second.output()[-1500:])
 
 
-@test(limit=600, soak=release.FIFTH_IN_SOAK)
+@test(limit=600, soak=release.IN_SOAK)
 def an_upgrade_tells_a_restored_member_from_an_emptied_one(base):
     old = release.build("0.5.0")
     with Group(base) as g:

@@ -145,7 +145,7 @@ def members_that_join_or_are_restored_have_them_too(base):
         warm([Client(restored)], restored)
 
 
-@test(limit=600, soak=release.SECOND_IN_SOAK)
+@test(limit=600, soak=release.IN_SOAK)
 def a_cluster_of_the_second_release_has_them_only_with_the_flag(base):
     """Each member has another spelling of the flag."""
     old = release.build("0.2.0")

@@ -13,7 +13,7 @@ import time
 import urllib.error
 import urllib.request
 
-from harness import calls, release, rig, served, tap, waits
+from harness import calls, rig, served, tap, waits
 from harness.group import Group, Member, etcdctl
 from harness.tap import expect, expect_equal, test
 
@@ -332,29 +332,6 @@ def a_single_damaged_member_is_unready_and_serves_what_is_intact(base):
         expect_equal(calls.read(m.root + "/a"), b"intact", "an intact value")
         expect_equal(etcdctl([m], "get", "/b", "--print-value-only"), "1\n", "the last acknowledged write")
         expect_equal(m.stop(), 0, "the exit status")
-
-
-@test(limit=400, soak=release.FOURTH_IN_SOAK)
-def a_damaged_member_serves_on_under_a_leader_of_the_fourth_release(base):
-    with Group(base) as g:
-        g.all = g.now = old, new = [Member(base, name) for name in ("old", "new")]
-        old.binary = release.build("0.4.0")
-        for m in g.now:
-            m.knows(",".join("%s=%s" % (one.name, one.peer_url) for one in g.now))
-            m.spawn()
-        for m in g.now:
-            m.wait_ready(30)
-        g.led_by(old)
-        calls.put(new.root + "/victim", VALUE)
-        flush(new)
-        flip(new, VALUE)
-        expect("corrupt" in etcdctl([new], "get", "/victim", ok=False), "the read")
-        calls.put(new.root + "/other", b"1")
-        old.stop()
-        old.binary = None
-        old.start(30)
-        await_repair(new)
-        expect_equal(etcdctl([old], "alarm", "list"), "", "alarms")
 
 
 # --- divergence ---

@@ -9,7 +9,7 @@ import signal
 import socket
 import subprocess
 
-from harness import release, remote, rig, tap
+from harness import remote, rig, tap
 from harness.calls import errno_of, in_child, put, read
 from harness.inotify import CHANGES, MASKS, Watcher
 from harness.service import Service
@@ -327,20 +327,6 @@ def expect_refusal_or_copy(base, server):
 @test(limit=60, needs=("etcd",))
 def on_etcd_links_are_refused_or_copies(base):
     expect_refusal_or_copy(base, remote.Server(base, "etcd"))
-
-
-@test(limit=600, soak=release.THIRD_IN_SOAK)
-def release_0_3_0_refuses_links_but_its_mounts_write_to_all_names(base):
-    old = release.build("0.3.0")
-    server = remote.Server()
-    server.binary = old
-    expect_refusal_or_copy(server.base, server)
-    with running(member(base)) as node:
-        client = remote.Remote(base, node.endpoint, mount_options=options())
-        client.binary = old
-        with running(client):
-            expect_equal(run("echo 1 >f; ln f g; echo 2 >>$B/f; cat g $B/g; rm $B/f; stat -c %h g", node.mounts[0],
-                             client.root), "1\n2\n1\n2\n1\n")
 
 
 @test(limit=300, soak="it depends on scheduling")

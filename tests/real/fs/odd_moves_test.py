@@ -7,7 +7,7 @@ import io
 import os
 import random
 
-from harness import calls, h2, release, remote, rig, tap
+from harness import calls, h2, remote, rig, tap
 from harness.h2 import bytes_field as field
 from harness.inotify import Watcher
 from harness.tap import expect, expect_equal, expect_rate, test
@@ -149,13 +149,6 @@ def explore(site):
 @test(limit=600)
 def mounts_follow_every_move_that_the_store_accepts(base):
     with Site(base) as site:
-        explore(site)
-
-
-@test(limit=600, soak=release.THIRD_IN_SOAK)
-def mounts_follow_the_moves_that_the_third_release_accepts(base):
-    binary = release.build("0.3.0")
-    with Site(base, binary) as site:
         explore(site)
 
 

@@ -319,13 +319,6 @@ def every_name_is_confirmed_if_a_member_has_no_read_leases(base):
     expect_no_leases(base, members)
 
 
-@test(limit=600, soak=release.THIRD_IN_SOAK)
-def every_name_is_confirmed_if_a_member_is_older(base):
-    members = served.members_of(base, 2)
-    members[1].binary = release.build("0.3.0")
-    expect_no_leases(base, members)
-
-
 if __name__ == "__main__":
     OPTIONS = tap.parse(__doc__)
     rig.need_fuse()

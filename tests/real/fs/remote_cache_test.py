@@ -13,7 +13,7 @@ import subprocess
 import time
 import urllib.request
 
-from harness import calls, cluster, disks, release, remote, rig, tap
+from harness import calls, cluster, disks, remote, rig, tap
 from harness.inotify import Watcher
 from harness.ports import free_ports
 from harness.remote import Remote, Server
@@ -139,13 +139,6 @@ def a_serializable_mount_starts_from_its_cache(base):
 def the_cache_works_with_stock_etcd(base):
     rig.need_program("etcd")
     with Site(base, kind="etcd") as site:
-        starts_from_the_cache_and_catches_up(site)
-
-
-@test(limit=600, soak="builds 0.2.0")
-def the_cache_works_with_the_second_release(base):
-    binary = release.build("0.2.0")
-    with Site(base, binary=binary) as site:
         starts_from_the_cache_and_catches_up(site)
 
 

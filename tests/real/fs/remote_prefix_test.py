@@ -13,7 +13,7 @@ import subprocess
 import threading
 import time
 
-from harness import calls, metrics, release, remote, rig, tap
+from harness import calls, metrics, remote, rig, tap
 from harness.inotify import Watcher
 from harness.remote import Remote, Server
 from harness.tap import expect, expect_equal, test
@@ -508,24 +508,6 @@ def expect_prefix_is_enough(site):
 def a_user_of_one_prefix_mounts_stock_etcd(base):
     with Site(base, kind="etcd") as site:
         expect_prefix_is_enough(site)
-
-
-@test(limit=600, soak=release.SECOND_IN_SOAK)
-def mounts_and_members_of_the_second_release_work_with_new_ones(base):
-    old = release.build("0.2.0")
-    with Site(base + "/old member", binary=old) as site:
-        site.run("put", "/app/f", "1")
-        expect_exclusion(site.mount("all") + "/f", site.own + "/app/f")
-        site.run("del", "/app/f")
-    with Site(base + "/old member with users", binary=old) as site:
-        expect_prefix_is_enough(site)
-    with Site(base + "/old mount") as site:
-        site.add_users()
-        new_root, old_root = site.mount("new", arguments=APP), site.mount("old", arguments=site.login, binary=old)
-        calls.put(old_root + "/f", b"old")
-        expect_equal(calls.read(new_root + "/f"), b"old")
-        expect_exclusion(new_root + "/f", old_root + "/f")
-        expect_equal(subprocess.run(["flock", "-w", "60", new_root + "/f", "true"]).returncode, 0, "a free lock")
 
 
 if __name__ == "__main__":

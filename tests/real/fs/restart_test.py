@@ -682,18 +682,8 @@ def the_mount_of_the_previous_release_is_taken_over_at_a_restart(base):
 
 @test(limit=900)
 def the_unpublished_writes_of_several_processes_are_taken_over_from_the_previous_release(base):
-    take_over_unpublished_writes(base, release.build())
-
-
-@test(limit=900, soak=release.FOURTH_IN_SOAK)
-def the_unpublished_writes_of_several_processes_are_taken_over_from_the_fourth_release(base):
-    """That release has a write buffer for each process."""
-    take_over_unpublished_writes(base, release.build("0.4.0"))
-
-
-def take_over_unpublished_writes(base, old):
     script = "import os, sys; fd = os.open(sys.argv[1], %d); os.pwrite(fd, b'%s', %d); print(flush=True); input(); os.close(fd)"
-    with member_service(base, "publish_idle=0,publish_max=1h", first=old) as (service, _):
+    with member_service(base, "publish_idle=0,publish_max=1h", first=release.build()) as (service, _):
         root, writers = service.node.mounts[0], []
         for name in ("edited", "replaced"):
             put(root + "/" + name, b"0123456789")
@@ -708,32 +698,6 @@ def take_over_unpublished_writes(base, old):
             writer.communicate(b"\n")
             expect_equal(writer.returncode, 0, "a writer's exit status")
         expect_equal([read(root + "/edited"), read(root + "/replaced")], [b"0ab34cd789end", b"new"])
-
-
-@test(limit=900, soak=release.THIRD_IN_SOAK)
-def the_mount_of_the_third_release_is_kept_after_a_reload(base):
-    """Its unit file had no FDSTORE, and a reload keeps the environment."""
-    old = release.build("0.3.0")
-    for capacity in (16, 0):
-        with Service(member("%s/%d" % (base, capacity)), capacity, announces=False) as service:
-            node, root = service.node, service.node.mounts[0]
-            node.binary = node.base + "/keelfs"
-            os.symlink(old, node.binary)
-            node.start()
-            os.mkdir(root + "/d")
-            watcher = watch(root + "/d")
-            os.unlink(node.binary)
-            os.symlink(rig.keelfs(), node.binary)
-            service.reload()
-            if capacity == 0:
-                service.end(SIGTERM)
-                expect_equal(rig.mounts_at(root), [], "what is mounted")
-                continue
-            service.wait_until_stored()
-            for number in (SIGTERM, SIGKILL):
-                service.restart(number)
-                ctl(node, "put", "/d/%d" % number, "x")
-                expect_events(watcher, "d: CREATE %d" % number)
 
 
 @test(limit=180)

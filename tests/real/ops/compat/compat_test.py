@@ -19,26 +19,27 @@ from stored_data_test import NEEDS, RELEASES, Stored, expect_rich, restored_from
 tap.TESTS.clear()  # stored_data_test's own
 
 
+def data_format(version):
+    minor = int(version.split(".")[1])
+    return min(minor, 7) if minor < 11 else 8
+
+
 def since_the_third_release(**options):
     """Makes tests of body(base, version): one for the previous release, and in the soak one for each other since 0.3.0."""
     def register(body):
-        for word, version, soak in (("previous", releases.PREVIOUS, None), ("third", "0.3.0", releases.THIRD_IN_SOAK),
-                                    ("fourth", "0.4.0", releases.FOURTH_IN_SOAK),
-                                    ("fifth", "0.5.0", releases.FIFTH_IN_SOAK),
-                                    ("sixth", "0.6.0", releases.SIXTH_IN_SOAK),
-                                    ("seventh", "0.7.0", releases.SEVENTH_IN_SOAK),
-                                    ("eighth", "0.8.0", releases.EIGHTH_IN_SOAK),
-                                    ("ninth", "0.9.0", releases.NINTH_IN_SOAK)):
+        for version in list(releases.COMMITS)[2:]:
+            is_previous = version == releases.PREVIOUS
+            name = "the_previous_release" if is_previous else "release_" + version.replace(".", "_")
             bound = functools.partial(body, version=version)
-            bound.__name__ = body.__name__.replace("an_earlier", "the_" + word)
-            test(limit=600, soak=soak, **options)(bound)
+            bound.__name__ = body.__name__.replace("an_earlier_release", name)
+            test(limit=600, soak=None if is_previous else releases.IN_SOAK, **options)(bound)
     return register
 
 
 @since_the_third_release(needs=NEEDS)
 def a_compact_snapshot_of_an_earlier_release_is_restored(base, version):
     old = releases.build(version)
-    release = RELEASES[:list(releases.COMMITS).index(version) + 1][-1]  # a release without a new format has no folder
+    release = RELEASES[data_format(version) - 1]
     file = os.path.join(base, "compact.db")
     own_network()
     unpack(os.path.join(release, "rich.tar.xz"), base)
@@ -104,8 +105,9 @@ def machines_that_an_earlier_release_set_up_work_after_an_upgrade(base, version)
     expect("web" not in member.run("machine", "list"), "the machine is still listed")
 
 
-@since_the_third_release()
-def status_shows_machines_of_an_earlier_release(_, version):
+@test(limit=600)
+def status_shows_machines_of_the_previous_release(_):
+    version = releases.PREVIOUS
     n1, n2, n3, web = joined.machines("n1", "n2", "n3", "web")
     n1.binary = web.binary = releases.build(version)
     tokens = n1.init()
@@ -116,8 +118,7 @@ def status_shows_machines_of_an_earlier_release(_, version):
             done = subprocess.run([rig.keelfs(), "status"], env=machine.environment, capture_output=True, text=True)
             return done.returncode == 0 and all(re.search(row, done.stdout) for row in rows)
         tap.wait_until(matches, 60, "%s on %s" % (rows, machine.name), pause=0.3)
-    name, role = (n1.address, "member") if version == "0.3.0" else ("n1", "leader")  # 0.3.0 reports neither
-    shows(web, "%s +%s +up +%s" % (name, role, version))
+    shows(web, "n1 +leader +up +" + version)
     for member, token in zip((n2, n3), tokens):
         member.join(n1, token)
     shows(n2, "3 of 3", "n1 +(member|leader|follower) +up +" + version, "web +mount +(unknown|up +%s)" % version)

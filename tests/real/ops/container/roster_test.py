@@ -297,7 +297,6 @@ def no_new_cluster_starts_after_leave_or_a_failed_join(base):
     c = plain_container(base)
     c.run("init", "--address", "127.0.0.1", "--port", str(four_ports()), "--mount", "", "--name", "n1")
     c.run("leave", "--force")
-    expect_equal(os.listdir(c.volume + "/etc"), [], "the files that would let 0.9.0 start a new cluster")
     os.mkdir(c.volume + "/etc/agent")
     open(c.volume + "/etc/notes", "w").close()
     expect_refusal(c, "has left its cluster", "start")

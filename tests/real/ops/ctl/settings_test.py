@@ -8,7 +8,7 @@ import re
 import shlex
 import subprocess
 
-from harness import release, rig, tap
+from harness import rig, tap
 from harness.joined import machines
 from harness.tap import expect, expect_equal, test
 
@@ -135,20 +135,6 @@ def durations_of_earlier_releases_are_accepted(_):
     said = m.attempt("server", "--listen-client-urls=http://127.0.0.1:%d" % m.port, "--data-dir", m.root + "/data",
                      "--auth-token=jwt,sign-method=HS256,ttl=9999999h,priv-key=%s/none" % m.root).stderr
     expect("cannot read" in said, said)
-
-
-@test(limit=120, soak=release.FIFTH_IN_SOAK)
-def several_prefixes_need_new_members(_):
-    old, new = machines("old", "new")
-    old.binary = release.build("0.5.0")
-    new.join(old, old.init()[0])
-    words = ("token", "create", "--mount-only", "--prefix=/a/", "--prefix=/b/")
-    new.run(*words[:-1])
-    expect("'old'" in new.run(*words, status=1), "the refusal names the member")
-    old.stop()
-    old.command = old.command.replace(os.path.realpath(old.binary), new.binary)
-    old.start()
-    tap.wait_until(lambda: new.attempt(*words).returncode == 0, 30, "a token after the upgrade", pause=0.3)
 
 
 @test(limit=60)

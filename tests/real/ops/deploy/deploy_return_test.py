@@ -52,7 +52,7 @@ def going_back_restores_the_originals(base):
         expect_equal(tree(a.directory), before)
 
 
-@test(limit=900, soak=release.FIFTH_IN_SOAK)
+@test(limit=900, soak=release.IN_SOAK)
 def the_originals_of_0_5_0_come_from_its_copies(base):
     with Site(base) as s:
         a = s.agent("a", install="files", commands=())
@@ -144,7 +144,7 @@ def agent_add_names_dropped_settings_and_useless_patterns(base):
 
 
 @test(limit=60)
-def agent_add_sets_an_interval_only_for_a_new_agent(base):
+def agent_add_sets_an_interval(base):
     with Site(base) as s:
         def add(*flags):
             subprocess.run([rig.keelfs(), "agent", "add", "app", "--endpoints", s.endpoints, "--directory", base + "/app",
@@ -152,11 +152,10 @@ def agent_add_sets_an_interval_only_for_a_new_agent(base):
             return settings.read_text()
         settings, interval = pathlib.Path(base, "etc/keelfs/agent/app.yaml"), 'interval: "5s"\n'
         new = add()
-        old = new.replace(interval, "")  # as 0.10.0 writes it
+        old = new.replace(interval, "")
         expect(new != old and add() == new, new)
         settings.write_text(old)
-        expect_equal(add(), old, "the settings of an existing agent")
-        expect_equal(add("--interval=5s"), new, "the settings after a request")
+        expect_equal(add(), new, "the settings of an agent that had no interval")
 
 
 if __name__ == "__main__":

@@ -243,14 +243,14 @@ def units(ms):
 
 def agents_of_two_versions_and_both_modes(ms):
     n1, n2, n3, web = ms
-    old = release.build("0.4.0", cache=PACKAGES + "/released")
+    old = release.build(cache=PACKAGES + "/released")
     flags = ("nginx --directory /etc/nginx --check 'nginx -t' --reload 'systemctl reload-or-restart nginx' "
              "--health 'curl -fsS -o /dev/null localhost:81'")
     for m in (n3, web):
-        m.put("/root/keelfs-0.4.0", pathlib.Path(old).read_bytes())
+        m.put("/root/keelfs-previous", pathlib.Path(old).read_bytes())
         m.put("/run/systemd/system/keelfs-agent@nginx.service.d/old.conf",
-              "[Service]\nExecStart=\nExecStart=/root/keelfs-0.4.0 agent run %i\n")
-        say(m, "chmod +x /root/keelfs-0.4.0 && systemctl daemon-reload && /root/keelfs-0.4.0 agent add " + flags)
+              "[Service]\nExecStart=\nExecStart=/root/keelfs-previous agent run %i\n")
+        say(m, "chmod +x /root/keelfs-previous && systemctl daemon-reload && /root/keelfs-previous agent add " + flags)
     say(n1, "keelfs agent add %s --install files" % flags)
     say(n2, "keelfs agent add " + flags, "is recommended")
     say(n1, "cp -a /etc/nginx/ /root/nginx")
@@ -265,10 +265,10 @@ def agents_of_two_versions_and_both_modes(ms):
         eventually(m, "curl -s localhost:81 | grep -x one")
     all_say(ms, "curl -sS localhost:81", "one")
 
-    tap.note("(the deployer of 0.4.0, and then a conversion)")
+    tap.note("(the deployer of the previous release, and then a conversion)")
     say(n3, "cp -a /etc/nginx/. /root/nginx")
     write(n3, 200, "two")
-    say(n3, "/root/keelfs-0.4.0 deploy nginx /root/nginx --wait 1s", "to 4 machines")
+    say(n3, "/root/keelfs-previous deploy nginx /root/nginx --wait 1s", "to 4 machines")
     all_say(ms, "curl -sS localhost:81", "two")
     say(web, "rm -r /run/systemd/system/keelfs-agent@nginx.service.d && systemctl daemon-reload && "
              "keelfs agent add %s --install files && test ! -L /etc/nginx" % flags)

@@ -141,7 +141,7 @@ def each_kind_of_unit_runs_on_one_machine(base):
             await_leader([m for m in site.ms if m is not old], name)
 
     with contextlib.ExitStack() as stack:
-        site = Site(base, stack, "simple", released("0.7.0"))
+        site = Site(base, stack, "simple", released(release.PREVIOUS))
         for m in site.ms:
             for name, settings in KINDS.items():
                 put_unit(m, name, settings)
@@ -303,7 +303,7 @@ def a_slow_stop_command_finishes_while_the_processes_are_killed(base):
 @test(limit=600, needs=NEEDS, soak="boots a machine")
 def an_upgrade_keeps_the_elections_of_the_previous_release(base):
     m, = make_machines(base, "n1")
-    m.put("/root/old", pathlib.Path(released("0.6.0")).read_bytes())
+    m.put("/root/old", pathlib.Path(released(release.PREVIOUS)).read_bytes())
     for name in ("held", "waiting"):
         put_unit(m, name, "ExecStart=sleep 1d")
     for name in ("old", "new"):
@@ -311,14 +311,15 @@ def an_upgrade_keeps_the_elections_of_the_previous_release(base):
     say(m, "chmod +x /root/old && /root/old install && {0} init --tokens 0 >/dev/null && "
            "systemd-run -q -u other {0} lock /leaders/waiting".format(KEELFS))
     await_candidates(m, "waiting", 1)
-    say(m, "systemctl -q enable --now keelfs-leader@{held,waiting,old}")
+    say(m, "systemctl -q enable --now keelfs-leader@{held,waiting}")
     await_leader([m], "held")
-    await_leader([m], "old")
     await_candidates(m, "waiting", 2)
     install(m)
     say(m, "systemctl stop other && systemctl restart keelfs")
     await_leader([m], "waiting")
-    say(m, "systemctl kill -s KILL keelfs-leader@{held,waiting,old}")
+    m.put("/etc/systemd/system/old.service.d/keelfs-leader.conf", "[Unit]\n")  # where 0.6.0 kept the guard
+    say(m, "systemctl kill -s KILL keelfs-leader@{held,waiting} && systemctl -q enable --now keelfs-leader@old")
+    eventually(m, "journalctl -u keelfs-leader@old | grep 'Warning: moved' && test ! -e /etc/systemd/system/old.service.d")
     eventually(m, "journalctl -u keelfs-leader@old | grep 'Warning: .*RefuseManualStop'")
     for name in ("held", "waiting", "old"):
         await_leader([m], name)

@@ -96,7 +96,7 @@ def neither_program_hides_the_writes_of_the_other(base):
         tap.note("etcd " + version)
 
 
-@test(limit=600, soak=release.FIFTH_IN_SOAK)
+@test(limit=600, soak=release.IN_SOAK)
 def writes_under_an_earlier_release_are_not_discarded(base):
     """After a kill they are only in the WAL, and after a restart only in the store."""
     for ends in (["kill"], ["stop", "stop"]):

@@ -13,7 +13,7 @@ import threading
 import urllib.error
 import urllib.request
 
-from harness import calls, h2, release, remote, rig, served, tap
+from harness import calls, h2, remote, rig, served, tap
 from harness.handover import hand_over
 from harness.served import ctl
 from harness.tap import expect, expect_equal, test
@@ -377,46 +377,6 @@ def the_person_who_logged_in_is_named(base):
             far.stop()
         finally:
             far.close()
-
-
-@test(limit=180, needs=("bash",), soak=release.SIXTH_IN_SOAK)
-def release_0_6_gets_every_field_but_the_person(base):
-    old = release.build("0.6.0")
-    script = logged_in(NOBODY, "keelfs put /f 1")
-    members = served.members_of(base, 2)
-    members[1].binary = old
-    with served.Running(members):
-        for member in members:
-            shell(script, base, member)
-        wanted = ["member=n%d address=127.0.0.1 reported: %s" % (n, local("keelfs")) for n in (1, 2)]
-        expect_equal(authors_by_log(old, members[1], "/f"), wanted, "in format 6")
-        members[1].stop()
-        members[1].binary = None
-        members[1].start()
-
-        def has_person():
-            shell(script, base, members[0])
-            return author_of(members[0], "/f").endswith(" person=nobody")
-        tap.wait_until(has_person, 60, "format 7")
-        expect_equal(authors_by_log(old, members[1], "/f")[-1], wanted[0], "for the old command")
-        far = remote.Remote(base, members[0].url)
-        far.binary = old
-        try:
-            far.start()
-            expect_equal(calls.attribute(far.root + "/f", "author"), wanted[0], "for the old mount")
-            far.stop()
-        finally:
-            far.close()
-        shell("keelfs snapshot save saved.db", base, members[0])
-    for name, binary, person in (("old", old, ""), ("new", rig.keelfs(), " person=nobody")):
-        copy = served.members_of(os.path.join(base, name), 1)[0]
-        copy.binary = binary
-        subprocess.run([binary, "snapshot", "restore", base + "/saved.db", "--data-dir", copy.data, "--name", "n1",
-                        "--initial-cluster", copy.initial, "--initial-cluster-token", "test",
-                        "--initial-advertise-peer-urls", copy.own], check=True, capture_output=True)
-        with served.Running([copy]):
-            # A file's mode is lost with its author, because one record holds both.
-            expect_equal(author_of(copy, "/f"), wanted[0] + person, "restored by the %s release" % name)
 
 
 if __name__ == "__main__":

@@ -411,23 +411,6 @@ def idle_watches_resume_after_a_restore_unless_it_marks_history_compacted(base):
         expect(not resumes(m, "/idle/a", start), "a watch resumed from before the restore")
 
 
-@test(limit=900, soak="builds release 0.3.0")
-def idle_watches_resume_in_a_mixed_cluster_and_after_an_upgrade(base):
-    c = Served(base, [8 * MB] * 3)
-    new, _, old = c.members
-    old.binary = release.build("0.3.0")
-    with c:
-        wait_for(new, "history_budget", "on")
-        start = write_idle_history(new)
-        expect_equal([resumes(new, key, start) for key in ("/idle/a", "/idle/", "/gone/")], [True, True, False], "mixed")
-        stored(old)
-        old.stop()
-        old.binary = None
-        old.start()
-        c.agree()
-        expect_equal([resumes(old, key, start) for key in ("/idle/a", "/gone/")], [True, False], "upgraded")
-
-
 WRITES = int(os.environ.get("WRITES", 50000))
 
 

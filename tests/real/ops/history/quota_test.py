@@ -5,10 +5,9 @@ import contextlib
 import errno
 import json
 import os
-import subprocess
 
 from budget_test import DATA, Served, facts, keelfs, restore, stored
-from harness import calls, release, remote, rig, tap
+from harness import calls, remote, rig, tap
 from harness.tap import expect, expect_equal, test
 
 tap.TESTS.clear()  # budget_test's own
@@ -162,27 +161,6 @@ def quotas_and_shared_values_survive_a_restart_and_a_restore(base):
             expect_equal(quotas(m), before, "the quotas from %s" % snapshot)
             expect_equal(calls.errno_of(os.link, m.root + "/a/f", m.root + "/a/more"), "EDQUOT")
             expect(stored(m) < 2 * MIB, "5,000 versions of one value take %s bytes" % facts(m)["store_used_bytes"])
-
-
-@test(limit=300, soak=release.FOURTH_IN_SOAK)
-def quotas_begin_with_the_last_upgrade(base):
-    old = release.build("0.4.0")
-    c = Served(base, [STORE] * 3)
-    new, _, last = c.members
-    last.binary = old
-    with c:
-        for m in (new, last):
-            expect("must run keelfs 0.5.0" in keelfs(m, "quota", "set", "/", "1KiB", fails=True), "the message of " + m.name)
-        calls.put(last.root + "/f", DATA[:2 * KIB])
-        last.stop()
-        last.binary = None
-        last.start()
-        words = [rig.keelfs(), "quota", "set", "/", "4KiB", "--endpoints", new.url]
-        tap.wait_until(lambda: subprocess.run(words, capture_output=True).returncode == 0, 60, "a quota")
-        with mounted(base, last, None, old) as root:
-            expect_equal(calls.errno_of(calls.put, root + "/g", DATA[:3 * KIB]), "EAGAIN", "a mount of 0.4.0")
-            calls.put(root + "/g", DATA[:KIB])
-        expect_equal(quotas(last), {"/": (3 * KIB + 4, 4 * KIB)})
 
 
 if __name__ == "__main__":

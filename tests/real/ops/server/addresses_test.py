@@ -9,7 +9,7 @@ import os
 import socket
 import subprocess
 
-from harness import calls, certs, release, remote, rig, tap
+from harness import calls, certs, remote, rig, tap
 from harness.handover import hand_over
 from harness.ports import free_ports, own_network
 from harness.tap import expect, expect_equal, test
@@ -70,12 +70,6 @@ def need_ipv6():
         raise tap.Skip("no IPv6")
 
 
-def reload_as_this_version(member):
-    os.unlink(member.binary)
-    os.symlink(rig.keelfs(), member.binary)
-    hand_over(member)
-
-
 @test(limit=90, needs=["etcd"])
 def a_wildcard_listens_on_both_families(base):
     need_ipv6()
@@ -88,23 +82,6 @@ def a_wildcard_listens_on_both_families(base):
                              ["http://%s:%d" % pair for pair in zip(hosts, ports)])
         with running(*members):
             expect_equal([families(port) for port in ports], [["127.0.0.1", "::1"]] * 6, kind)
-
-
-@test(limit=900, soak=release.SECOND_IN_SOAK)
-def a_reload_from_the_last_release_adds_ipv6(base):
-    need_ipv6()
-    alone, shared = free_ports(2)
-    urls = "http://0.0.0.0:%d,http://0.0.0.0:%d,http://[::1]:%d" % (alone, shared, shared)
-    mount = os.path.join(base, "mount")
-    node = rig.Node(base, mounts=(mount,), arguments=["--listen-client-urls", urls,
-                                                      "--advertise-client-urls", "http://127.0.0.1:%d" % alone])
-    node.binary = os.path.join(base, "program")
-    os.symlink(release.build("0.2.0"), node.binary)
-    with running(node):
-        expect_equal((families(alone), families(shared)), (["127.0.0.1"], ["127.0.0.1", "::1"]), "before")
-        reload_as_this_version(node)
-        expect_equal(remote.run("--endpoints", "[::1]:%d" % alone, "put", "a", "b").stdout, "OK\n")
-        expect_equal([families(alone), families(shared)], [["127.0.0.1", "::1"]] * 2, "afterwards")
 
 
 @test(limit=60, needs=["etcdctl"])

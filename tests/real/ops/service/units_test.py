@@ -190,11 +190,11 @@ def interrupt(ms, command):
 @test(limit=2400, needs=NEEDS, soak="takes minutes")
 def watchers_and_containers_outlive_restarts_kills_and_upgrades(base):
     packages = current_packages()
-    previous = list(previous_packages(base, packages, "0.3.0"))
+    previous = list(previous_packages(base, packages))
     n1, n2, n3, web = ms = make_machines(base, "n1", "n2", "n3", "web")
     members = ms[:3]
 
-    section("a cluster of 0.3.0, under load")
+    section("a cluster of the previous release, under load")
     for m in ms:
         install(m, previous)
     for m, command in zip((n2, n3), re.findall(r"keelfs join .*", say(n1, "keelfs init"))):
@@ -206,16 +206,12 @@ def watchers_and_containers_outlive_restarts_kills_and_upgrades(base):
     start_load(members)
     mounts = [mount_id(m) for m in members]
 
-    section("the upgrade keeps the members' mounts, and the remote mount needs one last remount")
-    old = main_pid(web, "keelfs-mount")
-    expect("systemctl restart keelfs-mount" in install(web, packages), "the upgrade did not mention the mount")
+    section("the upgrade keeps the members' mounts")
+    expect("keelfs: " not in install(web, packages), "the upgrade reported a problem")
     for m in members:
         expect("keelfs: " not in install(m, packages), "the upgrade reported a problem")
         say(m, "cmp /usr/bin/keelfs /proc/$(systemctl show -P MainPID keelfs)/exe")
         container_reads(m)
-    time.sleep(35)  # the new unit has a watchdog, which the old process does not feed
-    expect_equal(main_pid(web, "keelfs-mount"), old, "the process of the remote mount")
-    say(web, "systemctl restart keelfs-mount")
     for m in members:
         m.run("systemctl kill -s STOP writer")
     start_load([web])
@@ -375,14 +371,10 @@ def no_call_waits_for_ever_and_the_bare_mount_point_refuses_writes(base):
     is_ordinary(n1, "/srv/new")
     is_ordinary(n1, "/full")
 
-    section("leaving, going back to 0.3.0 and purging undo the protection")
+    section("leaving and purging undo the protection")
     say(web, "systemctl -q enable --now keelfs-share@nginx && keelfs leave && ! findmnt /etc/nginx")
     is_ordinary(web)
     expect_equal(say(web, "find /etc/systemd /var/lib -maxdepth 3 -name 'keelfs-[gs]*'"), "", "what remains")
-    install(n1, list(previous_packages(base, packages, "0.3.0")))
-    say(n1, "systemctl stop keelfs")  # that release cannot open this cluster's data
-    is_ordinary(n1)
-    install(n1, packages)
     say(n1, "systemctl reset-failed && systemctl start keelfs && systemctl -q enable --now keelfs-share@nginx")
     say(n1, "dpkg -P keelfs-server keelfs && test ! -e /cluster && systemctl restart nginx")
     expect_equal(say(n1, "findmnt -t fuse.keelfs; find /etc /var/lib -name 'keelfs[-.]*'; "

@@ -11,7 +11,7 @@ import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from harness import joined, release, rig, tap
+from harness import joined, rig, tap
 from harness.joined import machines
 from harness.tap import expect, expect_equal, test
 
@@ -216,21 +216,16 @@ def a_silent_ephemeral_machine_is_removed_and_frees_its_name(_):
 
 
 @test(limit=400, soak="it runs 60 joins")
-def fifty_machines_join_at_once_and_vanish_under_a_leader_of_the_fourth_release(_):
-    old, n2, n3, running, *fleet = machines("old", "n2", "n3", "running", *["web%02d" % i for i in range(60)])
-    old.binary = release.build("0.4.0")
-    form(old, n2, n3)
+def fifty_machines_join_at_once_and_vanish(_):
+    n1, n2, n3, running, *fleet = machines("n1", "n2", "n3", "running", *["web%02d" % i for i in range(60)])
+    form(n1, n2, n3)
     token = n2.token("--agent", "app", "--count", "51", "--ephemeral", "--remove-after", "%ds" % (3 * SILENCE))
-    contains(fleet[0].set_up("join", "--mount-only", old.address, token, status=1), "give a member of 0.5.0")
-    fleet[0].binary = old.binary
-    contains(fleet[0].set_up("join", "--mount-only", n2.address, token, status=1), "upgrade this machine")
-    fleet[0].binary = n2.binary
     running.join(n2, token, "--mount-only")
     reports = n2.mount + "/deploy/app/machines/"
     os.makedirs(reports)
     for machine in fleet:
         n2.write(reports + machine.name, "state: idle\n")
-    admitted, errors = join_at_once(fleet, [old, n2, n3], token)
+    admitted, errors = join_at_once(fleet, [n1, n2, n3], token)
     expect_equal(len(admitted), 50, "machines, with %s" % errors)
     expect(all("has admitted all of its 51" in error for error in errors), str(errors))
     tap.wait_until(lambda: mount_names(n2) == ["running"], 120, "the removals", pause=0.5)
@@ -242,8 +237,7 @@ def fifty_machines_join_at_once_and_vanish_under_a_leader_of_the_fourth_release(
     n2.run("token", "revoke", token)
     expect_clean(n2)
     status = json.loads(n2.attempt("status", "-w", "json", "--command-timeout=30s").stdout)
-    expect_equal([m["role"] for m in status["machines"] if m["name"] == "old"], ["leader"])
-    expect_equal([p for p in status["problems"] if p["severity"] != "note" and "version" not in p["code"]], [])
+    expect_equal([p for p in status["problems"] if p["severity"] != "note"], [])
 
 
 @test(limit=120, soak="it starts three members")
@@ -355,20 +349,6 @@ def a_machines_prefixes_and_services_change_without_leaving(_):
     n1.init()
     web.join(n1, n1.token("--agent", "a"), "--mount-only", "--mount-options", "consistency=available")
     change_access(n1, web)
-
-
-@test(limit=120, soak="the same changes are tested without 0.4.0")
-def a_machine_that_calls_a_member_of_the_fourth_release_follows_changes(_):
-    # A mount calls the first member of the list, whose order depends on random IDs.
-    n1, n2, n3, web = machines("n1", "n2", "n3", "web")
-    n1.binary = n2.binary = n3.binary = release.build("0.4.0")
-    form(n1, n2, n3)
-    new = max((n1, n2, n3), key=lambda member: n3.read(n3.pki + "/members").index(member.address))
-    new.stop()
-    new.command, new.binary = new.command.replace(os.path.realpath(new.binary), rig.keelfs()), rig.keelfs()
-    new.start()
-    web.join(new, new.token("--agent", "a", "--count", "2"), "--mount-only", "--mount-options", "consistency=available")
-    change_access(new, web)
 
 
 @test(limit=90)

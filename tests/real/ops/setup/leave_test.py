@@ -142,6 +142,7 @@ def the_unit_starts_no_empty_cluster_by_mistake(_):
         for name in files:
             touch(m, name)
         expect_equal(may_start(m), is_allowed, what)
+        expect_equal(os.path.isdir(m.root + "/etc/keelfs/left"), "0.9.0" in what, "the record of " + what)
         touch(m, WANTS + "keelfs.service")
         expect(may_start(m), what + ", with the unit enabled")
 

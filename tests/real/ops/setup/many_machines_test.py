@@ -1,9 +1,8 @@
 #!/usr/bin/env python3
-"""Data format 8, which admits more than 1 MiB of users, roles and machines (docs/operations/UPGRADE.md)."""
+"""Data format 8, which admits more than 1 MiB of users, roles and machines."""
 
 import contextlib
 import json
-import os
 import signal
 import subprocess
 import time
@@ -15,8 +14,6 @@ from harness.joined import machines
 from harness.ports import free_ports
 from harness.tap import expect, expect_equal, test
 
-NEEDS_UPGRADE = "only once all members are up and run 0.11.0"
-
 
 def contains(text, part):
     expect(part in text, "%r is not in:\n%s" % (part, text))
@@ -26,67 +23,20 @@ def grant(member, size, number):
     return member.attempt("role", "grant-permission", "large", "read", "/%0*d" % (size, number)).returncode == 0
 
 
-def upgrade(member):
-    member.stop()
-    member.command = member.command.replace(member.binary, rig.keelfs())
-    member.binary = rig.keelfs()
-    member.start()
-
-
 def names(member):
     return sorted(m["name"] for m in json.loads(member.run("machine", "list", "-w", "json"))["machines"])
 
 
-def restore_with(binary, member, *flags):
-    """Saves a snapshot, and restores it to a new directory. Returns the exit status and the errors."""
-    path = os.path.join(rig.directory(), "snapshot")
-    member.run("snapshot", "save", "--command-timeout=60s", *flags, path)
-    done = subprocess.run([binary, "snapshot", "restore", path, "--data-dir", path + ".data"], capture_output=True, text=True)
-    return done.returncode, done.stderr
-
-
 @test(limit=180)
-def a_join_switches_to_format_8_once_it_needs_to_and_all_members_can(_):
-    old = release.build()
-    n1, n2, first, second = machines("n1", "n2", "first", "second")
-    n2.binary = old
+def machines_join_beyond_1_MiB_beside_a_member_of_the_previous_release(_):
+    n1, n2, web = machines("n1", "n2", "web")
+    n2.binary = release.build()
     n2.join(n1, n1.init()[0])
-    single, counted = n1.token("--mount-only"), n1.token("--mount-only", "--count=1")
     n1.run("role", "add", "large")
-    count = 0
-    for size in (100000, 20000, 4000, 800, 160):
-        while grant(n1, size, count):
-            count += 1
-    # 150 to 320 bytes are left after this: enough for a use of a token, but not for a whole join.
-    n1.run("role", "revoke-permission", "large", "/%0*d" % (100000, 0))
-    expect(grant(n1, 99850, 0), "a smaller permission was refused")
-    users = n1.run("user", "list"), n1.run("role", "list")
-    for machine, token in ((first, single), (second, counted)):
-        contains(machine.set_up("join", n1.address, token, "--mount-only", status=1), NEEDS_UPGRADE)
-    expect_equal((n1.run("user", "list"), n1.run("role", "list")), users, "users and roles after the refusals")
-
-    upgrade(n2)
-    n1.write("cluster/k", "v")
-    expect_equal(restore_with(old, n1, "--compact")[0], 0, "0.10.0's restore before the switch")
-    tap.wait_until(lambda: "would switch to data format 8" in n2.log(), 30, "the warning before the switch")
-    expect("uses data format 8" not in n1.log(), "the switch was logged too early")
-    for machine, token in ((first, single), (second, counted)):
-        machine.set_up("join", n1.address, token, "--mount-only")
-    for number in range(3):  # beyond the reserve of format 7
-        expect(grant(n2, 100000, count + number), "a permission was refused after the switch")
-    expect_equal(names(n2), ["first", "n1", "n2", "second"])
-    tap.wait_until(lambda: "uses data format 8" in n1.log(), 30, "the switch in the log")
-    expect_equal(n1.log().count("data format 8"), 2, "lines about the format")
-    contains(restore_with(old, n1, "--compact")[1], "store format 8")
-    contains(restore_with(old, n1)[1], "list of users and roles is invalid")
-
-    n1.run("role", "delete", "large")
-    expect_equal(restore_with(old, n1)[0], 0, "0.10.0's restore once the users are few again")
-    n2.stop()
-    n2.command = n2.command.replace(n2.binary, old)
-    n2.launch()
-    expect(tap.ended(n2.process, 30) > 0, "0.10.0 did not exit with an error")
-    contains(n2.log(), "the store has format 8")
+    for number in range(14):
+        expect(grant((n1, n2)[number % 2], 100000, number), "permission %d was refused" % number)
+    web.join(n2, n2.token("--mount-only"), "--mount-only")
+    expect_equal(names(n1), ["n1", "n2", "web"])
 
 
 def cpu_ms(member):

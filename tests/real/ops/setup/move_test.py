@@ -2,7 +2,6 @@
 """Machines that change: new addresses, copies, abandoned joins and wrong clocks (docs/operations/CLUSTER.md)."""
 
 import os
-import re
 import shutil
 import signal
 import subprocess
@@ -156,33 +155,6 @@ def a_member_that_missed_a_move_makes_a_quorum_with_the_moved_one(_):
     tap.wait_until(lambda: n3.attempt("put", "/a", "1").returncode == 0, 60, "a write on n3", pause=0.1)
 
 
-@test(limit=240, soak=SLOW)
-def a_member_moves_beside_the_third_release(_):
-    n1, n2, n3 = machines("n1", "n2", "n3")
-    n1.binary = release.build("0.3.0")
-    cluster(n1, n2, n3)
-    copy = copy_of(n1, "copy")
-    contains(copy.run("leave", status=1), COPY)
-    expect_no_start(copy)
-    move(n3, "127.0.0.2")
-    n3.stop()
-    n3.start()
-    expect_recorded(n1, n2, n3)
-    for m in (n2, n3):
-        m.run("leave")
-
-    n4, n5 = machines("n4", "n5")
-    n4.binary = n1.binary
-    n4.join(n1, n1.token())
-    n5.join(n1, n1.token())
-    n5.stop()
-    move(n5, "127.0.0.2")
-    n5.launch()
-    advice = tap.wait_until(lambda: re.search(r"run 'keelfs (member update .*)'", n5.log()), 60, "advice in the log", pause=0.1)
-    n1.run(*advice[1].split())
-    tap.wait_until(lambda: n5.url in n1.run("member", "list"), 60, "the member's new client URL", pause=0.1)
-
-
 @test(limit=120, needs=["nft"])
 def a_copy_cannot_remove_an_original_that_only_raft_reaches(_):
     if os.readlink("/proc/self/ns/net") == FIRST_NETWORK:
@@ -277,7 +249,7 @@ def a_new_member_waits_for_the_others_at_its_first_start(_):
     n2.wait_until_ready()
 
 
-@test(limit=600, needs=["faketime", "openssl"], soak=release.THIRD_IN_SOAK)
+@test(limit=600, needs=["faketime", "openssl"], soak=release.IN_SOAK)
 def a_cluster_from_a_wrong_clock_can_be_administered(_):
     for when in ("tomorrow", "1970-01-02"):
         n1, n2 = machines("n1", "n2")

@@ -6,11 +6,10 @@ import ctypes
 import http.client
 import json
 import os
-import signal
 import subprocess
 import time
 
-from harness import h2, joined, metrics, release, rig, tap
+from harness import h2, joined, metrics, rig, tap
 from harness.joined import machines
 from harness.tap import expect, expect_equal, test
 from fleet_test import form
@@ -55,7 +54,8 @@ class Caller:
         self.connection.send(h2.PREFACE + h2.frame(h2.SETTINGS, 0, 0))
 
     def renew(self):
-        code, r = self.member.ask("renew", self.machine, id=self.machine.id(), **{"machine.crt": self.machine.certificate()})
+        code, r = self.member.ask("renew", self.machine, id=self.machine.id(), version="0.11.0",
+                                  **{"machine.crt": self.machine.certificate()})
         expect_equal(code, 200, str(r))
         self.fields.update({name: int(r[name]) for name in ("files", "record", "expires")})
 
@@ -268,22 +268,6 @@ def a_cut_between_two_followers_hides_no_copy(_):
         await_pulses(5, second)  # the first member has forgotten the renewal
         expect_no_start(copy_of(web, "copy"))
         expect_equal(web.process.poll(), None, "the original's exit status")
-
-
-@test(limit=400, needs=["openssl"], soak=INTERVALS)
-def pulses_pause_beside_a_member_of_the_previous_release(_):
-    n1, n2, n3, web = machines("n1", "n2", "n3", "web")
-    form(n1, n2, n3)
-    web.join(n1, n1.token("--mount-only"), "--mount-only")
-    await_pulses(2, n1, n2, n3)
-    order = web.read(web.pki + "/members").strip().split(",")
-    first, old, last = sorted((n1, n2, n3), key=lambda m: order.index(m.address))
-    old.stop()
-    old.command = old.command.replace(os.path.realpath(old.binary), release.build("0.10.0"))
-    old.start()
-    first.stop(signal.SIGKILL)
-    tap.wait_until(lambda: "contact" in reported(old, web), 60, "a renewal at the old member", pause=0.3)
-    expect_no_start(copy_of(web, "copy"))
 
 
 if __name__ == "__main__":

@@ -181,21 +181,6 @@ def members_of_the_previous_release_stop_too(_):
     expect_removed(n2, n3)
 
 
-@test(limit=900, soak=release.SEVENTH_IN_SOAK)
-def a_survivor_that_does_not_report_its_log_causes_only_a_warning(base):
-    with Group(base) as g:
-        g.together(["n1", "n2", "n3", "n4"])
-        new, old = g.now[2:]
-        for m in (*g.now[:2], old):
-            m.kill()
-        old.binary = release.build("0.7.0")
-        start_without_quorum(old)
-        expect_end(recover(new), 0, old.peer_url + " (running)\n    Warning: its data cannot be compared")
-        new.reap()
-        new.start(30)
-        expect_equal(old.reap(30), 0, "the exit status of the removed member")
-
-
 @test(limit=120)
 def a_crashed_member_with_flags_recovers_at_a_new_address(base):
     with Group(base) as g:

@@ -22,7 +22,7 @@ def a_renewal_records_the_expiry_and_issues_only_what_is_needed(_):
     web.join(n1, n1.token("--mount-only"), "--mount-only")
     web.stop()
     for sent, is_current in ((web.certificate(), True), (n1.certificate(), False), ("damaged", False)):
-        code, fields = n1.ask("renew", web, id=web.id(), **{"machine.crt": sent})
+        code, fields = n1.ask("renew", web, id=web.id(), version="0.11.0", **{"machine.crt": sent})
         expect_equal((code, "machine.crt" in fields), (200, not is_current), "the status, and whether it was replaced")
         status = json.loads(n1.attempt("status", "-w", "json", "--command-timeout=60s").stdout)
         expect_equal([m["certificate_expiry"] for m in status["machines"] if m["name"] == "web"],
@@ -33,6 +33,20 @@ def a_renewal_records_the_expiry_and_issues_only_what_is_needed(_):
     connection.sock.recv(1)  # a ticket would precede the response
     expect(not connection.sock.session.has_ticket, "the member has made a session ticket")
     connection.close()
+
+
+@test(limit=120)
+def a_mount_of_an_old_release_is_refused_with_advice(_):
+    n1, web = joined.machines("n1", "web")
+    n1.init()
+    web.join(n1, n1.token("--mount-only"), "--mount-only")
+    web.stop()
+    for version in ("", "0.9.0", "0.10.0"):
+        code, fields = n1.ask("renew", web, id=web.id(), version=version)
+        expect_equal(code, 409, "the status at which the mount of '%s' exits" % version)
+        expect("before 0.11.0: install" in fields["error"], fields["error"])
+    for version in ("0.11.0", "0.100.0", "1.0.0"):
+        expect_equal(n1.ask("renew", web, id=web.id(), version=version)[0], 200, "the status for " + version)
 
 
 if __name__ == "__main__":

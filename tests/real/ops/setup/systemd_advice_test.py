@@ -4,7 +4,7 @@ the same variables as package_test.py."""
 
 import re
 
-from harness import tap
+from harness import release, tap
 from harness.tap import expect, test
 import package_test
 from leader_kinds_test import released
@@ -62,10 +62,10 @@ def a_failed_join_and_a_departure_lead_to_no_empty_cluster(base):
 
 @test(limit=400, needs=NEEDS, soak="boots machines")
 def a_machine_that_only_mounts_gets_no_empty_cluster(base):
-    n1, n2 = member_and_newcomer(base, released("0.9.0"))
+    n1, n2 = member_and_newcomer(base, released(release.PREVIOUS))
     say(n2, invitation(n1, " --mount-only"))
     add_share_and_agent(n2)
-    say(n2, "keelfs leave")
+    say(n2, "keelfs leave && rm -r /etc/keelfs/left")  # 0.9.0 kept no record
     install(n2)
     refusal(n2)
 

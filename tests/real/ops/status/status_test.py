@@ -156,7 +156,7 @@ def a_mount_learns_nothing_about_others_and_its_text_is_not_trusted(_):
     other.stop()
     await_status(other, ["mount_not_running"], other="down")
     applied = json.loads(n1.run("endpoint", "status", "-w", "json"))[0]["Status"]["raftIndex"]
-    for version in ("9.9", "\x1b[2J\nOK", "9" * 5000):
+    for version in ("9.9", "9\x1b[2J\nOK", "9" * 5000):
         expect_equal(n1.ask("renew", other, id=other.id(), version=version)[0], 200)
         expect_equal(row(status(n1), "other")["version"], version if version == "9.9" else "invalid")
     expect_equal(json.loads(n1.run("endpoint", "status", "-w", "json"))[0]["Status"]["raftIndex"], applied, "the log's end")

@@ -76,8 +76,6 @@ TABLE = [
     ("register@misspelled", INACTIVE, {**INACTIVE, "LoadState": "not-found"}, "stopped", None),
     ("register@isolated", {"StatusText": "Failing: the cluster cannot be reached: refused"}, None, "failing", "unit_failed"),
     ("register@denied", {"StatusText": "Failing: permission denied"}, None, "failing", "unit_failed"),
-    ("render@older", {"StatusText": "Failing: /a is left as it is: /b/ has 0 usable keys, and --min is 1"}, None,
-     "waiting", None),
     ("render@unheard", {"StatusText": "Failing: --reload failed with status 1"}, None, "failing", "unit_failed"),
     ("share@deaf", SHARING, {}, "running", None),
     ("share@halted", INACTIVE, CRASHED, "stopped", None),
