@@ -97,7 +97,7 @@ const struct fuse_lowlevel_ops fs_export_operations = {.lookup = lookup};
 /* --- refusing the NFS server --- */
 
 /* Some requests take no reply. Others finish the work on a file that the NFS
- * server opened before a reload from 0.3.0. */
+ * server already has open. */
 static bool is_always_served(uint32_t opcode)
 {
     return opcode == FUSE_FORGET || opcode == FUSE_BATCH_FORGET ||
