@@ -10,11 +10,14 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/auxv.h>
+#include <sys/ioctl.h>
 #include <sys/prctl.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
-#define SILENCE_MS 10000
+#include "cmd/common/job.h"
+
+#define POLL_MS_MAX 16
 
 static sigset_t ignored, blocked;
 
@@ -74,6 +77,9 @@ static _Noreturn void run(const struct child *c, pid_t parent)
          getppid() != parent)) {
         _exit(127);
     }
+    if (!c->is_wrapped) {
+        (void)unsetenv("NOTIFY_SOCKET");
+    }
     if (redirect(c->input, STDIN_FILENO) &&
         redirect(c->output, STDOUT_FILENO) &&
         redirect(c->error, STDERR_FILENO) &&
@@ -128,25 +134,88 @@ int child_run(const struct child *c)
     return child_wait(child_start(c));
 }
 
-bool child_capture(const char *const *words, struct buf *to)
+/* Reads only what the pipe holds now, so that a child that prints without end
+ * still times out. Returns false if that is nothing. */
+static bool take_output(int fd, const struct child_await *how)
 {
-    int ends[2];
-    if (pipe2(ends, O_CLOEXEC) != 0) {
+    struct buf *to = how->output;
+    int held = 0;
+    if (fd < 0 || ioctl(fd, FIONREAD, &held) != 0 || held == 0) {
         return false;
     }
-    const pid_t pid = child_start(&(struct child){
-        .words = words, .output = ends[1], .error = CHILD_NULL});
-    (void)close(ends[1]);
-    struct pollfd output = {.fd = ends[0], .events = POLLIN};
-    uint8_t part[4096];
-    ssize_t size = -1;
-    while (poll(&output, 1, SILENCE_MS) > 0 &&
-           (size = read(ends[0], part, sizeof part)) > 0) {
-        buf_append(to, (struct bytes){part, (size_t)size});
+    const ssize_t size = read(fd, buf_reserve(to, (size_t)held), (size_t)held);
+    (void)buf_extend(to, size > 0 ? (size_t)size : 0);
+    if (how->output_max > 0 && to->size > how->output_max) {
+        memmove(to->data, to->data + to->size - how->output_max,
+                how->output_max);
+        to->size = how->output_max;
     }
-    if (pid > 0 && size != 0) {
-        (void)kill(pid, SIGKILL);
+    return size > 0;
+}
+
+static bool is_overdue(const struct child_await *how, int64_t heard_ns)
+{
+    const int64_t now_ns = job_now_ns();
+    const bool is_late = how->deadline_ns != 0 && now_ns >= how->deadline_ns;
+    const bool is_silent =
+        how->silence_ns != 0 && now_ns - heard_ns >= how->silence_ns;
+    return is_late || is_silent;
+}
+
+static int await_exit(pid_t pid, int fd, const struct child_await *how)
+{
+    struct pollfd output = {.fd = fd, .events = POLLIN};
+    int64_t heard_ns = job_now_ns();
+    int status = W_EXITCODE(127, 0), wait_ms = 1;
+    while (waitpid(pid, &status, WNOHANG) == 0) {
+        if (take_output(fd, how)) {
+            heard_ns = job_now_ns();
+        }
+        if (is_overdue(how, heard_ns)) {
+            (void)kill(-pid, SIGKILL);
+            (void)kill(pid, SIGKILL);
+            (void)child_wait(pid);
+            return CHILD_TIMED_OUT;
+        }
+        if (how->pause != NULL) {
+            how->pause(how->arg);
+        } else if (poll(&output, 1, wait_ms) == 0) {
+            wait_ms = wait_ms < POLL_MS_MAX ? 2 * wait_ms : POLL_MS_MAX;
+        } else if ((output.revents & POLLHUP) != 0) {
+            output.fd = -1; /* the child is probably exiting */
+            wait_ms = 1;
+        }
     }
-    (void)close(ends[0]);
-    return pid > 0 && child_wait(pid) == 0 && size == 0;
+    return child_exit_status(status);
+}
+
+int child_await(const struct child *c, const struct child_await *how)
+{
+    struct child piped = *c;
+    int ends[2] = {-1, -1};
+    if (how->output != NULL) {
+        if (pipe2(ends, O_CLOEXEC) != 0) {
+            return 127;
+        }
+        piped.output = ends[1];
+        piped.error = how->adds_errors ? ends[1] : c->error;
+    }
+    const pid_t pid = child_start(&piped);
+    if (how->output != NULL) {
+        (void)close(ends[1]);
+    }
+    const int status = pid > 0 ? await_exit(pid, ends[0], how) : 127;
+    if (how->output != NULL) {
+        (void)take_output(ends[0], how);
+        (void)close(ends[0]);
+    }
+    return status;
+}
+
+bool child_capture(const char *const *words, struct buf *to)
+{
+    const struct child c = {.words = words, .error = CHILD_NULL};
+    const struct child_await how = {.silence_ns = CHILD_SILENCE_NS,
+                                    .output = to};
+    return child_await(&c, &how) == 0;
 }

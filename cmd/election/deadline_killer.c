@@ -65,7 +65,6 @@ static _Noreturn void watch(struct elected_unit *u, int caller_fd, int fence_fd)
     (void)sigfillset(&all);
     (void)pthread_sigmask(SIG_SETMASK, &all, NULL);
     (void)prctl(PR_SET_NAME, "deadline"); /* it must survive `pkill keelfs` */
-    (void)unsetenv("NOTIFY_SOCKET");      /* systemctl would use it */
     while (caller.fd >= 0 || may_run(u)) {
         const int64_t left_ns = time_left_ns(u);
         if (left_ns > 0 && left_ns <= notice_ns && !has_hurried) {

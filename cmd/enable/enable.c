@@ -15,8 +15,10 @@
 #include "cmd/local/daemon_units.h"
 #include "cmd/local/install.h"
 #include "cmd/local/service_search.h"
+#include "cmd/local/units.h"
 #include "lib/base/safe_path.h"
 #include "lib/base/text.h"
+#include "lib/pki/records.h"
 
 #define SAVED_SIZE_MAX ((size_t)256 << 20)
 
@@ -29,7 +31,7 @@ struct saved_file {
 /* The machine before the command. */
 struct earlier {
     bool was_enabled;
-    const struct buf *unit, *service;
+    const struct unit *unit, *service;
     struct units related; /* the service, and what starts or stops with it */
     struct saved_file settings;
     struct saved_file output; /* an election's guard, or the rendered file */
@@ -37,24 +39,23 @@ struct earlier {
     const char *lock;         /* of the election, as this command sets it */
 };
 
-/* Shows no error, because these calls may have nothing to do. */
-static bool run_silently(const char *program, const char *verb,
-                         const char *object)
+/* Shows no error, because the key may not exist. */
+static bool delete_key(const char *key)
 {
-    const char *const words[] = {program, verb, "--", object, NULL};
+    const char *const words[] = {child_self(), "del", "--", key, NULL};
     return child_run(&(struct child){
                .words = words, .output = CHILD_NULL, .error = CHILD_NULL}) == 0;
 }
 
-static bool is_up(const struct buf *unit)
+static bool is_up(const struct unit *unit)
 {
     const enum unit_state state = unit_state_of(unit);
     return state != UNIT_STOPPED && state != UNIT_FAILED;
 }
 
-static const struct buf *must_read(struct instance *i, const char *name)
+static const struct unit *must_read(struct instance *i, const char *name)
 {
-    const struct buf *unit = unit_read_one(&i->arena, name);
+    const struct unit *unit = unit_read_one(&i->arena, name);
     if (unit == NULL) {
         ctl_fail(CTL_ERROR, "cannot ask systemd about %s", name);
     }
@@ -137,10 +138,10 @@ static _Noreturn void refuse_service(struct instance *i)
     struct units found;
     const enum status st = search_units(&i->arena, i->name, &found, NULL);
     for (size_t n = 0; st == ST_OK && n < found.count; n++) {
-        if (fields_has(&found.all[n], "LoadState", "loaded")) {
+        if (found.all[n].load == LOAD_LOADED) {
             buf_printf(&names, "%s%s",
                        names.size > 0 ? " or " : ": did you mean ",
-                       fields_get(&found.all[n], "Id"));
+                       found.all[n].id);
         }
     }
     ctl_fail(CTL_ERROR, "%s is missing, masked or invalid%s%s", i->service,
@@ -149,11 +150,9 @@ static _Noreturn void refuse_service(struct instance *i)
 }
 
 /* Each name of a service has its own lock, and would have its own leader. */
-static void check_aliases(struct instance *i, const struct buf *service)
+static void check_aliases(struct instance *i, const struct unit *service)
 {
-    char *rest = arena_text(&i->arena, bytes_of(fields_get(service, "Names")));
-    while (rest != NULL) {
-        const char *name = strsep(&rest, " ");
+    registry_each (name, &service->names) {
         if (strcmp(name, i->service) != 0 &&
             file_exists("/etc/systemd/system/multi-user.target.wants",
                         instance_text(i, "keelfs-leader@%s", name))) {
@@ -162,26 +161,26 @@ static void check_aliases(struct instance *i, const struct buf *service)
                      name);
         }
     }
-    if (!fields_has(service, "Id", i->service)) {
+    if (strcmp(service->id, i->service) != 0) {
         ctl_note(
             "Note: %s is an alias of %s. Elect it as '%s' on every machine, "
             "because the name selects the lock.",
-            i->service, fields_get(service, "Id"), i->name);
+            i->service, service->id, i->name);
     }
 }
 
 static void save_service(struct instance *i, struct earlier *e)
 {
-    static const char *const relations[] = {"Id", "TriggeredBy", "RequiredBy",
-                                            "BoundBy", "ConsistsOf"};
     scoped_buf names = {0};
     e->service = must_read(i, i->service);
-    if (!fields_has(e->service, "LoadState", "loaded")) {
+    if (e->service->load != LOAD_LOADED) {
         refuse_service(i);
     }
-    for (size_t r = 0; r < count_of(relations); r++) {
-        names_split(fields_get(e->service, relations[r]), &names);
-    }
+    daemons_add(&names, e->service);
+    buf_append(&names, buf_bytes(&e->service->triggered_by));
+    buf_append(&names, buf_bytes(&e->service->required_by));
+    buf_append(&names, buf_bytes(&e->service->bound_by));
+    buf_append(&names, buf_bytes(&e->service->consists_of));
     if (!units_read(&i->arena, &names, &e->related)) {
         ctl_fail(CTL_ERROR, "cannot ask systemd about %s", i->service);
     }
@@ -189,7 +188,7 @@ static void save_service(struct instance *i, struct earlier *e)
         check_aliases(i, e->service);
         save_file(&e->output,
                   instance_text(i, LEADERS_GUARD_DIR "/%s.d/" LEADERS_GUARD,
-                                fields_get(e->service, "Id")));
+                                e->service->id));
     }
 }
 
@@ -197,14 +196,13 @@ static bool restore_related(struct instance *i, const struct earlier *e)
 {
     bool is_restored = true;
     for (size_t n = 0; n < e->related.count; n++) {
-        const char *id = fields_get(&e->related.all[n], "Id");
+        const char *id = e->related.all[n].id;
         const bool was_up = is_up(&e->related.all[n]);
-        const struct buf *now = unit_read_one(&i->arena, id);
+        const struct unit *now = unit_read_one(&i->arena, id);
         if (now == NULL ||
             unit_state_of(now) != unit_state_of(&e->related.all[n])) {
-            (void)run_silently("systemctl", "reset-failed", id);
-            is_restored &=
-                machine_systemctl(was_up ? "start" : "stop", NULL, id);
+            (void)systemctl_silently("reset-failed", id);
+            is_restored &= systemctl(was_up ? "start" : "stop", NULL, id);
         }
     }
     return is_restored;
@@ -212,24 +210,22 @@ static bool restore_related(struct instance *i, const struct earlier *e)
 
 static bool restore(struct instance *i, const struct earlier *e)
 {
-    bool is_restored =
-        e->was_enabled || machine_systemctl("disable", NULL, i->unit);
-    is_restored &= machine_systemctl("stop", NULL, i->unit);
+    bool is_restored = e->was_enabled || systemctl("disable", NULL, i->unit);
+    is_restored &= systemctl("stop", NULL, i->unit);
     is_restored &= restore_file(&e->settings);
     is_restored &= restore_output(e);
     if (e->settings.mode != 0) {
         (void)chmod(e->settings.path, e->settings.mode & 0777);
     }
     (void)rmdir(i->dir); /* fails unless it is empty */
-    is_restored &= machine_systemctl("daemon-reload", NULL, NULL);
-    (void)run_silently("systemctl", "reset-failed", i->unit);
-    is_restored &= is_up(e->unit) ? machine_systemctl("start", NULL, i->unit)
+    is_restored &= systemctl("daemon-reload", NULL, NULL);
+    (void)systemctl_silently("reset-failed", i->unit);
+    is_restored &= is_up(e->unit) ? systemctl("start", NULL, i->unit)
                                   : restore_related(i, e);
     if (i->kind == KIND_ELECTION) {
         /* Otherwise `keelfs status` warns everywhere until the key expires. */
-        (void)run_silently(child_self(), "del",
-                           instance_text(i, "%s" LEADERS_FAILURE "%s", e->lock,
-                                         machine_own_name(&i->arena)));
+        (void)delete_key(instance_text(i, "%s" LEADERS_FAILURE "%s", e->lock,
+                                       machine_own_name(&i->arena)));
     }
     return is_restored;
 }
@@ -294,9 +290,8 @@ static void write_settings(const struct instance *i, const struct args *a,
 static bool start(const struct instance *i, int64_t timeout_ms,
                   struct fault *ret)
 {
-    (void)run_silently("systemctl", "reset-failed",
-                       i->unit); /* resets NRestarts */
-    return machine_systemctl("restart", "--no-block", i->unit) &&
+    (void)systemctl_silently("reset-failed", i->unit); /* resets NRestarts */
+    return systemctl("restart", "--no-block", i->unit) &&
            readiness_await(i, READINESS_STARTED, timeout_ms, ret);
 }
 
@@ -327,7 +322,7 @@ int ctl_enable(const struct args *a)
     }
     install_if_missing(&i.machine, i.unit);
     e.unit = must_read(&i, i.unit);
-    e.was_enabled = run_silently("systemctl", "is-enabled", i.unit);
+    e.was_enabled = systemctl_silently("is-enabled", i.unit);
 
     const bool starts = differs || !is_up(e.unit);
     const int64_t timeout_ms = args_ms(a, "timeout");
@@ -345,7 +340,7 @@ int ctl_enable(const struct args *a)
     if (differs) {
         write_settings(&i, a, &text);
     }
-    if (!(e.was_enabled || machine_systemctl("enable", NULL, i.unit)) ||
+    if (!(e.was_enabled || systemctl("enable", NULL, i.unit)) ||
         (starts && !start(&i, timeout_ms, &outcome))) {
         print_log(&i, since, "");
         ctl_fail(CTL_ERROR, "%s does not work: %s. %s", i.unit, outcome.text,
@@ -354,8 +349,8 @@ int ctl_enable(const struct args *a)
                      : "The machine could not be restored completely");
     }
     print_log(&i, since, "Warning: ");
-    const bool had_link = i.kind == KIND_ELECTION &&
-                          remove_boot_links(&i, fields_get(e.service, "Id"));
+    const bool had_link =
+        i.kind == KIND_ELECTION && remove_boot_links(&i, e.service->id);
     const bool has_changed = differs || had_link || !e.was_enabled ||
                              (starts && is_up(must_read(&i, i.unit)));
     (void)printf("%s is %senabled: %s.\n", i.title,
@@ -371,19 +366,19 @@ int ctl_disable(const struct args *a)
     instance_open(&i, a);
     ctl_expect_arguments(a, 2, "usage: keelfs disable KIND NAME");
     check_machine(&i);
-    const bool is_enabled = run_silently("systemctl", "is-enabled", i.unit);
-    const struct buf *unit = must_read(&i, i.unit);
-    if (!is_enabled && fields_has(unit, "ActiveState", "inactive") &&
+    const bool is_enabled = systemctl_silently("is-enabled", i.unit);
+    const struct unit *unit = must_read(&i, i.unit);
+    if (!is_enabled && unit->active == SYSTEMD_INACTIVE &&
         !file_exists(i.dir, i.file)) {
         (void)printf("%s is already disabled.\n", i.title);
         return 0;
     }
-    if (!fields_has(unit, "LoadState", "not-found") &&
-        !machine_systemctl("disable", "--now", i.unit)) {
+    if (unit->load != LOAD_NOT_FOUND &&
+        !systemctl("disable", "--now", i.unit)) {
         ctl_fail(CTL_ERROR, "cannot stop %s: see 'systemctl status %s'", i.unit,
                  i.unit);
     }
-    (void)run_silently("systemctl", "reset-failed", i.unit);
+    (void)systemctl_silently("reset-failed", i.unit);
     machine_delete(i.dir, i.file);
     (void)rmdir(i.dir); /* fails unless it is empty */
     (void)printf("%s is disabled.\n", i.title);

@@ -37,15 +37,15 @@ static enum verdict say(struct fault *ret, enum verdict v, const char *text)
 }
 
 /* Returns what follows `start` in the unit's status text, or NULL. */
-static const char *report(const struct buf *unit, const char *start)
+static const char *report(const struct unit *unit, const char *start)
 {
-    const char *text = fields_get(unit, "StatusText");
+    const char *text = unit->status_text;
     return strncmp(text, start, strlen(start)) == 0 ? text + strlen(start)
                                                     : NULL;
 }
 
 static enum verdict judge_running(const struct instance *i,
-                                  const struct buf *unit, struct fault *ret)
+                                  const struct unit *unit, struct fault *ret)
 {
     scoped_buf state = {0};
     buf_printf(&state, LEADERS_STATE "%s", i->name);
@@ -83,23 +83,21 @@ static enum verdict judge(const struct instance *i, enum readiness_use use,
                           struct fault *ret)
 {
     scoped_arena arena = {0};
-    const struct buf *unit = unit_read_one(&arena, i->unit);
+    const struct unit *unit = unit_read_one(&arena, i->unit);
     if (unit == NULL) {
         return say(ret, PENDING, "systemd does not respond");
     }
-    const bool has_job = !fields_has(unit, "Job", "");
+    const bool has_job = unit->has_job;
     const bool has_ended =
-        strstr(fields_get(unit, "SubState"), "auto-restart") != NULL ||
-        fields_has(unit, "ActiveState", "failed");
-    const bool has_restarted =
-        use == READINESS_STARTED && fields_number(unit, "NRestarts") > 0;
+        unit->sub == SUB_AUTO_RESTART || unit->active == SYSTEMD_FAILED;
+    const bool has_restarted = use == READINESS_STARTED && unit->restarts > 0;
     if (has_restarted || (has_ended && !has_job)) {
         return say(ret, FAILS, "the unit has ended, as its log shows");
     }
     if (has_job) {
         return say(ret, PENDING, "systemd has not finished starting the unit");
     }
-    if (!fields_has(unit, "ActiveState", "inactive")) {
+    if (unit->active != SYSTEMD_INACTIVE) {
         return judge_running(i, unit, ret);
     }
     const bool is_standby = i->kind == KIND_REGISTRATION &&

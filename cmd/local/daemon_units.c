@@ -4,7 +4,6 @@
 
 #include "lib/base/file.h"
 #include "lib/base/text.h"
-#include "lib/pki/fields.h"
 #include "lib/pki/records.h"
 
 void names_split(const char *text, struct buf *to)
@@ -17,20 +16,20 @@ void names_split(const char *text, struct buf *to)
     }
 }
 
-void daemons_add(struct buf *list, const struct buf *unit)
+void daemons_add(struct buf *list, const struct unit *unit)
 {
-    buf_puts(list, fields_get(unit, "Id"));
+    buf_puts(list, unit->id);
     buf_append_byte(list, 0);
 }
 
 /* Returns false if the unit has no parts that could be daemons. */
-static bool add_parts(const struct buf *unit, struct buf *to)
+static bool add_parts(const struct unit *unit, struct buf *to)
 {
-    scoped_buf parts = {0};
     const size_t size = to->size;
-    names_split(unit_is_group(unit) ? fields_get(unit, "ConsistsOf") : "",
-                &parts);
-    registry_each (part, &parts) {
+    if (!unit_is_group(unit)) {
+        return false;
+    }
+    registry_each (part, &unit->consists_of) {
         if (fnmatch("!(keelfs-*).service", part, FNM_EXTMATCH) == 0) {
             buf_append(to,
                        (struct bytes){(const uint8_t *)part, strlen(part) + 1});
@@ -58,13 +57,13 @@ bool daemons_read(struct arena *arena, const char *names, struct units *ret)
 }
 
 /* A service can be elected under any of its names. */
-static bool election_has(const char *root, const struct buf *unit,
+static bool election_has(const char *root, const struct unit *unit,
                          const char *folder, const char *file)
 {
     scoped_buf names = {0};
     bool is_found = false;
     daemons_add(&names, unit);
-    names_split(fields_get(unit, "Names"), &names);
+    buf_append(&names, buf_bytes(&unit->names));
     registry_each (name, &names) {
         const char *suffix = strrchr(name, '.');
         scoped_buf path = {0};
@@ -76,13 +75,13 @@ static bool election_has(const char *root, const struct buf *unit,
 }
 
 /* These two files keep an elected service from starting. */
-bool daemon_stands_by(const char *root, const struct buf *unit)
+bool daemon_stands_by(const char *root, const struct unit *unit)
 {
     return election_has(root, unit, "keelfs-leader", "/standby") ||
            election_has(root, unit, "keelfs-standby", "");
 }
 
-bool daemon_is_elected(const char *root, const struct buf *unit)
+bool daemon_is_elected(const char *root, const struct unit *unit)
 {
     return daemon_stands_by(root, unit) ||
            election_has(root, unit, "keelfs-leader", "/held");

@@ -12,10 +12,10 @@ void names_split(const char *text, struct buf *to);
  * respond. */
 bool daemons_read(struct arena *arena, const char *names, struct units *ret);
 /* Appends the unit's name and a NUL. */
-void daemons_add(struct buf *list, const struct buf *unit);
+void daemons_add(struct buf *list, const struct unit *unit);
 
 /* Whether keelfs-leader@ decides where this unit runs. `root` is usually "". */
-bool daemon_is_elected(const char *root, const struct buf *unit);
-bool daemon_stands_by(const char *root, const struct buf *unit);
+bool daemon_is_elected(const char *root, const struct unit *unit);
+bool daemon_stands_by(const char *root, const struct unit *unit);
 
 #endif

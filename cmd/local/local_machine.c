@@ -9,7 +9,6 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "cmd/common/child.h"
 #include "cmd/common/container.h"
 #include "cmd/ctl/advice.h"
 #include "cmd/ctl/message.h"
@@ -201,22 +200,4 @@ const char *machine_own_name(struct arena *arena)
 const char *machine_unit(bool is_member)
 {
     return is_member ? "keelfs.service" : "keelfs-mount.service";
-}
-
-pid_t machine_spawn_systemctl(const char *verb, const char *option,
-                              const char *unit)
-{
-    const char *const words[] = {"systemctl", "--quiet", verb,
-                                 unit,        option,    NULL};
-    const pid_t pid =
-        child_start(&(struct child){.words = words, .output = CHILD_NULL});
-    if (pid < 0) {
-        ctl_fail(CTL_ERROR, "cannot run systemctl: %s", strerror(errno));
-    }
-    return pid;
-}
-
-bool machine_systemctl(const char *verb, const char *option, const char *unit)
-{
-    return child_wait(machine_spawn_systemctl(verb, option, unit)) == 0;
 }

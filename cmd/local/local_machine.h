@@ -96,10 +96,5 @@ enum status machine_request(const struct machine *m, const char *operation,
 /* --- systemd --- */
 
 const char *machine_unit(bool is_member);
-/* Runs systemctl, and returns false if it fails. `option` may be NULL. */
-bool machine_systemctl(const char *verb, const char *option, const char *unit);
-/* Starts systemctl without waiting. The caller reaps the process. */
-pid_t machine_spawn_systemctl(const char *verb, const char *option,
-                              const char *unit);
 
 #endif

@@ -44,8 +44,8 @@ static struct units read_loaded(struct search *s, const struct buf *names)
     }
     struct units loaded = {.all = all.all};
     for (size_t i = 0; i < all.count; i++) {
-        if (fields_has(&all.all[i], "LoadState", "loaded") &&
-            units_find(&loaded, fields_get(&all.all[i], "Id")) == NULL) {
+        if (all.all[i].load == LOAD_LOADED &&
+            units_find(&loaded, all.all[i].id) == NULL) {
             loaded.all[loaded.count++] = all.all[i];
         }
     }
@@ -71,7 +71,7 @@ static struct units search_package(struct search *s, const char *name)
     struct units daemons = {
         .all = arena_new(s->arena, all.count + 1, sizeof *all.all)};
     for (size_t i = 0; i < all.count; i++) {
-        if (!fields_has(&all.all[i], "Type", "oneshot") ||
+        if (all.all[i].type != UNIT_TYPE_ONESHOT ||
             unit_is_group(&all.all[i])) {
             daemons.all[daemons.count++] = all.all[i];
         }
@@ -87,9 +87,7 @@ static struct units search_versions(struct search *s, const char *name)
         buf_printf(&pattern, "%s\\%c", *c == '-' ? version : "", *c);
     }
     buf_printf(&pattern, "%s.service", version);
-    capture_words((const char *[]){"systemctl", "list-unit-files", "--full",
-                                   "--no-legend", "--type=service", NULL},
-                  &words);
+    systemctl_list_services(&words);
     registry_each (word, &words) {
         if (matches(buf_text(&pattern), word)) {
             buf_printf(&list, " %s", word);
@@ -161,9 +159,9 @@ static const char *named_directory(struct arena *arena, const char *name)
 }
 
 /* The unit's name without its instance and its suffix. */
-static const char *stem_of(struct arena *arena, const struct buf *unit)
+static const char *stem_of(struct arena *arena, const struct unit *unit)
 {
-    char *stem = arena_text(arena, bytes_of(fields_get(unit, "Id")));
+    char *stem = arena_text(arena, bytes_of(unit->id));
     char *end = strchr(stem, '@');
     end = end != NULL ? end : strrchr(stem, '.');
     if (end != NULL) {
@@ -173,9 +171,9 @@ static const char *stem_of(struct arena *arena, const struct buf *unit)
 }
 
 static const char *argument_directory(struct arena *arena,
-                                      const struct buf *unit)
+                                      const struct unit *unit)
 {
-    const char *at = fields_get(unit, "ExecStart");
+    const char *at = unit->exec_start;
     while ((at = strstr(at + 1 - (*at == '\0'), "/etc/")) != NULL) {
         char *path = arena_text(
             arena, (struct bytes){(const uint8_t *)at, strcspn(at, " ")});
@@ -191,13 +189,13 @@ static const char *argument_directory(struct arena *arena,
 }
 
 /* Appends the configuration files of the package that has this unit. */
-static void list_conffiles(const struct buf *unit, struct buf *to)
+static void list_conffiles(const struct unit *unit, struct buf *to)
 {
     scoped_buf pattern = {0}, owner = {0};
-    const bool is_script = !fields_has(unit, "SourcePath", "");
-    buf_printf(&pattern, "*/%s/%s", is_script ? "init.d" : "systemd/system",
-               safe_path_last(fields_get(unit, is_script ? "SourcePath"
-                                                         : "FragmentPath")));
+    const bool is_script = unit->source_path[0] != '\0';
+    buf_printf(
+        &pattern, "*/%s/%s", is_script ? "init.d" : "systemd/system",
+        safe_path_last(is_script ? unit->source_path : unit->fragment_path));
     if (child_capture(
             (const char *[]){"dpkg-query", "-S", buf_text(&pattern), NULL},
             &owner)) {
@@ -209,7 +207,7 @@ static void list_conffiles(const struct buf *unit, struct buf *to)
 }
 
 static const char *conffiles_directory(struct arena *arena,
-                                       const struct buf *unit)
+                                       const struct unit *unit)
 {
     scoped_buf files = {0}, counts = {0};
     const char *best = NULL;

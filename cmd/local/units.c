@@ -1,33 +1,319 @@
 #include "cmd/local/units.h"
 
-#include <errno.h>
 #include <fnmatch.h>
-#include <sys/stat.h>
+#include <stddef.h>
 #include <time.h>
-#include <unistd.h>
 
-#include "cmd/common/child.h"
-#include "cmd/local/local_machine.h"
 #include "lib/base/text.h"
 #include "lib/pki/records.h"
 
 #define NAME_SIZE_MAX 200
-/* After this many automatic restarts, a unit must prove that it stays up. */
-#define RESTARTS_MIN 2
-#define STEADY_US    INT64_C(10000000)
-/* systemd's messages "Deactivated successfully" and "Failed with result" */
-#define MESSAGE_SUCCESS "MESSAGE_ID=7ad2d189f7e94e70a38c781354912448"
-#define MESSAGE_FAILURE "MESSAGE_ID=d9b373ed55a64feb8242e02dbe79a49c"
-/* "Started" and "Stopping" */
-#define MESSAGE_STARTED  "MESSAGE_ID=39f53479d3a045ac8e11786248231fbf"
-#define MESSAGE_STOPPING "MESSAGE_ID=de5b426a63be47a7b6ac3eaac82e2f6f"
+
+/* --- running systemctl --- */
+
+static struct child child_of(struct arena *arena, const struct systemctl *call)
+{
+    size_t given = 0, count = 0;
+    const size_t units_size = call->units != NULL ? call->units->size : 0;
+    /* Without a unit, reset-failed would act on all. */
+    must(call->units == NULL || units_size > 0);
+    while (call->words[given] != NULL) {
+        given++;
+    }
+    const char **words =
+        (const char **)arena_new(arena, given + units_size + 4, sizeof *words);
+    words[count++] = "systemctl";
+    for (size_t i = 0; i < given; i++) {
+        words[count++] = call->words[i];
+    }
+    if (call->units != NULL) {
+        words[count++] = "--";
+        registry_each (name, call->units) {
+            words[count++] = name;
+        }
+    } else if (call->unit != NULL) {
+        words[count++] = "--";
+        words[count++] = call->unit;
+    }
+    return (struct child){.words = words,
+                          .output = CHILD_NULL,
+                          .error = call->is_silent ? CHILD_NULL : 0};
+}
+
+int systemctl_run(const struct systemctl *call)
+{
+    scoped_arena arena = {0};
+    const struct child c = child_of(&arena, call);
+    return child_await(&c, &call->await);
+}
+
+pid_t systemctl_start(const struct systemctl *call)
+{
+    scoped_arena arena = {0};
+    const struct child c = child_of(&arena, call);
+    return child_start(&c);
+}
+
+bool systemctl(const char *verb, const char *option, const char *unit)
+{
+    return systemctl_run(&(struct systemctl){
+               .words = SYSTEMCTL_WORDS("--quiet", verb, option),
+               .unit = unit}) == 0;
+}
+
+bool systemctl_silently(const char *verb, const char *unit)
+{
+    return systemctl_run(
+               &(struct systemctl){.words = SYSTEMCTL_WORDS("--quiet", verb),
+                                   .unit = unit,
+                                   .is_silent = true}) == 0;
+}
+
+static bool capture(const char *const *words, struct buf *to)
+{
+    return systemctl_run(&(struct systemctl){
+               .words = words,
+               .is_silent = true,
+               .await = {.silence_ns = CHILD_SILENCE_NS, .output = to}}) == 0;
+}
+
+bool systemctl_system_is_changing(void)
+{
+    scoped_buf state = {0};
+    /* It prints the state even if it fails. */
+    (void)capture(SYSTEMCTL_WORDS("is-system-running"), &state);
+    return fnmatch("@(initializing|starting|stopping)\n", buf_text(&state),
+                   FNM_EXTMATCH) == 0;
+}
+
+void systemctl_list_services(struct buf *to)
+{
+    scoped_buf output = {0};
+    if (!capture(SYSTEMCTL_WORDS("list-unit-files", "--full", "--no-legend",
+                                 "--type=service"),
+                 &output)) {
+        return;
+    }
+    for (const char *line = buf_text(&output); *line != '\0';) {
+        buf_printf(to, "%.*s", (int)strcspn(line, " \n"), line);
+        buf_append_byte(to, 0);
+        line += strcspn(line, "\n");
+        line += strspn(line, "\n");
+    }
+}
+
+/* --- properties --- */
+
+enum format {
+    AS_TEXT, /* the first value */
+    AS_NUMBER,
+    AS_FLAG,      /* whether a value matches the pattern */
+    AS_CHOICE,    /* the number of the pattern that matches, from 1 */
+    AS_COMMAND,   /* whether one of the commands does something */
+    AS_LIST,      /* quoted words */
+    AS_VARIABLES, /* quoted assignments */
+    AS_FILE,      /* one line for each, such as "/a (ignore_errors=no)" */
+};
+
+#define FIELD(name) offsetof(struct unit, name)
+
+static const struct property {
+    const char *name;
+    size_t offset;
+    enum format format;
+    const char *patterns[7]; /* for fnmatch(), in the order of the enum */
+} properties[] = {
+    {"Id", FIELD(id), AS_TEXT, {NULL}},
+    {"StatusText", FIELD(status_text), AS_TEXT, {NULL}},
+    {"Result", FIELD(result), AS_TEXT, {NULL}},
+    {"ExecStart", FIELD(exec_start), AS_TEXT, {NULL}},
+    {"ControlGroup", FIELD(control_group), AS_TEXT, {NULL}},
+    {"Slice", FIELD(slice), AS_TEXT, {NULL}},
+    {"FragmentPath", FIELD(fragment_path), AS_TEXT, {NULL}},
+    {"SourcePath", FIELD(source_path), AS_TEXT, {NULL}},
+    {"LoadState",
+     FIELD(load),
+     AS_CHOICE,
+     {"loaded", "not-found", "bad-setting", "masked"}},
+    {"ActiveState",
+     FIELD(active),
+     AS_CHOICE,
+     {"active", "reloading", "inactive", "failed", "activating",
+      "deactivating"}},
+    {"SubState",
+     FIELD(sub),
+     AS_CHOICE,
+     {"running", "exited", "*auto-restart*", "stop", "stop-post", "elapsed"}},
+    {"Type", FIELD(type), AS_CHOICE, {"oneshot", "forking", "dbus", "notify*"}},
+    {"Job", FIELD(has_job), AS_FLAG, {"?*"}},
+    {"Result", FIELD(has_succeeded), AS_FLAG, {"success"}},
+    {"ReloadResult", FIELD(reload_has_failed), AS_FLAG, {"!(success|)"}},
+    {"UnitFileState", FIELD(is_enabled), AS_FLAG, {"enabled"}},
+    {"RemainAfterExit", FIELD(remains_after_exit), AS_FLAG, {"yes"}},
+    {"Restart", FIELD(restarts_always), AS_FLAG, {"always"}},
+    {"Accept", FIELD(accepts), AS_FLAG, {"yes"}},
+    {"DefaultDependencies", FIELD(starts_early), AS_FLAG, {"no"}},
+    {"RandomizedDelayUSec", FIELD(has_random_delay), AS_FLAG, {"!(0)"}},
+    {"CanReload", FIELD(cannot_reload), AS_FLAG, {"no"}},
+    {"CanStop", FIELD(can_stop), AS_FLAG, {"yes"}},
+    {"RefuseManualStop", FIELD(refuses_manual_stop), AS_FLAG, {"yes"}},
+    {"TimeoutStopUSec", FIELD(stop_has_no_timeout), AS_FLAG, {"infinity"}},
+    {"ExecReload", FIELD(has_reload_command), AS_COMMAND, {NULL}},
+    {"ExecStop", FIELD(has_stop_command), AS_FLAG, {"?*"}},
+    {"NRestarts", FIELD(restarts), AS_NUMBER, {NULL}},
+    {"MainPID", FIELD(main_pid), AS_NUMBER, {NULL}},
+    {"ControlPID", FIELD(control_pid), AS_NUMBER, {NULL}},
+    {"ExecMainCode", FIELD(main_code), AS_NUMBER, {NULL}},
+    {"ExecMainStatus", FIELD(main_status), AS_NUMBER, {NULL}},
+    {"InactiveExitTimestampMonotonic",
+     FIELD(inactive_exit_us),
+     AS_NUMBER,
+     {NULL}},
+    {"ActiveEnterTimestampMonotonic",
+     FIELD(active_enter_us),
+     AS_NUMBER,
+     {NULL}},
+    {"ActiveExitTimestampMonotonic", FIELD(active_exit_us), AS_NUMBER, {NULL}},
+    {"ExecMainExitTimestampMonotonic", FIELD(main_exit_us), AS_NUMBER, {NULL}},
+    {"StateChangeTimestampMonotonic",
+     FIELD(state_change_us),
+     AS_NUMBER,
+     {NULL}},
+    {"Names", FIELD(names), AS_LIST, {NULL}},
+    {"Triggers", FIELD(triggers), AS_LIST, {NULL}},
+    {"TriggeredBy", FIELD(triggered_by), AS_LIST, {NULL}},
+    {"ConsistsOf", FIELD(consists_of), AS_LIST, {NULL}},
+    {"RequiredBy", FIELD(required_by), AS_LIST, {NULL}},
+    {"BoundBy", FIELD(bound_by), AS_LIST, {NULL}},
+    {"Before", FIELD(before), AS_LIST, {NULL}},
+    {"DropInPaths", FIELD(drop_in_paths), AS_LIST, {NULL}},
+    {"EnvironmentFiles", FIELD(environment_files), AS_FILE, {NULL}},
+    {"Environment", FIELD(environment), AS_VARIABLES, {NULL}},
+};
+
+/* Decodes what follows a backslash, and returns its length. */
+static size_t take_escape(const char *text, struct buf *to)
+{
+    static const char letters[] = "abfnrtv", codes[] = "\a\b\f\n\r\t\v";
+    const char *letter = strchr(letters, text[0]);
+    uint64_t number;
+    if (strspn(text, "01234567") >= 3 &&
+        text_number((struct bytes){(const uint8_t *)text, 3}, 8, UINT8_MAX,
+                    &number)) {
+        buf_append_byte(to, (uint8_t)number);
+        return 3;
+    }
+    buf_append_byte(to, letter != NULL ? codes[letter - letters] : text[0]);
+    return 1;
+}
+
+/* Appends each word with a NUL. systemctl puts a word with special characters
+ * in double quotes, with the escapes of C. */
+static void put_words(const char *text, struct buf *to)
+{
+    while (*(text += strspn(text, " ")) != '\0') {
+        const int end = *text == '"' ? *text++ : ' ';
+        while (*text != '\0' && *text != end) {
+            if (end == '"' && *text == '\\' && text[1] != '\0') {
+                text += 1 + take_escape(text + 1, to);
+            } else {
+                buf_append_byte(to, (uint8_t)*text++);
+            }
+        }
+        text += *text != '\0';
+        buf_append_byte(to, 0);
+    }
+}
+
+static void add_to_list(struct arena *arena, enum format format,
+                        const char *value, struct buf *list)
+{
+    scoped_buf all = {0}, words = {0};
+    const char *note = strrchr(value, ' ');
+    buf_append(&all, buf_bytes(list));
+    if (format == AS_LIST) {
+        put_words(value, &all);
+    } else if (format == AS_VARIABLES) {
+        put_words(value, &words);
+        registry_each (word, &words) {
+            char *rest = arena_text(arena, bytes_of(word));
+            const char *name = strsep(&rest, "=");
+            fields_set(&all, name, rest != NULL ? rest : "");
+        }
+    } else if (note != NULL) {
+        buf_printf(&all, "%.*s", (int)(note - value), value);
+        buf_append_byte(&all, 0);
+    }
+    *list = (struct buf){.data = (uint8_t *)arena_text(arena, buf_bytes(&all)),
+                         .size = all.size};
+}
+
+static unsigned find_choice(const struct property *p, const char *value)
+{
+    for (unsigned i = 0; p->patterns[i] != NULL; i++) {
+        if (fnmatch(p->patterns[i], value, FNM_EXTMATCH) == 0) {
+            return i + 1;
+        }
+    }
+    return 0;
+}
+
+static bool runs_nothing(const char *command)
+{
+    return strstr(command, "/true ; argv") != NULL ||
+           strstr(command, "path=true ") != NULL;
+}
+
+static void set_field(struct arena *arena, const struct property *p,
+                      const char *value, struct unit *unit)
+{
+    void *field = (char *)unit + p->offset;
+    uint64_t number;
+    switch (p->format) {
+    case AS_TEXT:
+        if (**(const char **)field == '\0') {
+            *(const char **)field = value;
+        }
+        break;
+    case AS_NUMBER:
+        if (text_number(bytes_of(value), 10, INT64_MAX, &number)) {
+            *(int64_t *)field = (int64_t)number;
+        }
+        break;
+    case AS_FLAG:
+        *(bool *)field |= find_choice(p, value) != 0;
+        break;
+    case AS_CHOICE:
+        *(unsigned *)field = find_choice(p, value);
+        break;
+    case AS_COMMAND:
+        *(bool *)field |= value[0] == '{' && !runs_nothing(value);
+        break;
+    case AS_LIST:
+    case AS_VARIABLES:
+    case AS_FILE:
+        add_to_list(arena, p->format, value, field);
+        break;
+    }
+}
+
+struct unit unit_unknown(void)
+{
+    struct unit unit = {0};
+    for (size_t i = 0; i < count_of(properties); i++) {
+        if (properties[i].format == AS_TEXT) {
+            *(const char **)(void *)((char *)&unit + properties[i].offset) = "";
+        }
+    }
+    return unit;
+}
 
 /* systemctl does not escape the newlines in a command's arguments. */
-static char *take_property(char **rest)
+static char *take_line(char **rest)
 {
     char *start = *rest;
-    if (strncmp(start, "ExecStart={", 11) == 0 ||
-        strncmp(start, "ExecReload={", 12) == 0) {
+    if (strncmp(start, "Exec", 4) == 0 &&
+        strncmp(start + strcspn(start, "=\n"), "={", 2) == 0) {
         char *end_of_arguments = strstr(start, " ; ignore_errors=");
         *rest = end_of_arguments != NULL ? end_of_arguments : start;
     }
@@ -36,14 +322,14 @@ static char *take_property(char **rest)
 }
 
 /* An empty line separates the units. */
-static struct units split(struct arena *arena, struct bytes output)
+struct units units_parse(struct arena *arena, struct bytes output)
 {
     struct units found = {0};
     size_t capacity = 0;
-    struct buf *unit = NULL;
+    struct unit *unit = NULL;
     for (char *rest = arena_text(arena, output); rest != NULL;) {
-        char *line = take_property(&rest);
-        if (line[0] == '\0') {
+        char *value = take_line(&rest);
+        if (value[0] == '\0') {
             unit = NULL;
             continue;
         }
@@ -51,58 +337,87 @@ static struct units split(struct arena *arena, struct bytes output)
             found.all = arena_grow(arena, found.all, found.count, &capacity,
                                    sizeof *found.all);
             unit = &found.all[found.count++];
-            *unit = (struct buf){.data = (uint8_t *)line};
+            *unit = unit_unknown();
         }
-        unit->size += strlen(line) + 1;
+        const char *name = strsep(&value, "=");
+        for (size_t i = 0; value != NULL && i < count_of(properties); i++) {
+            if (strcmp(properties[i].name, name) == 0) {
+                set_field(arena, &properties[i], value, unit);
+            }
+        }
     }
     return found;
 }
 
-bool units_read(struct arena *arena, const struct buf *names, struct units *ret)
+static bool show(struct arena *arena, struct systemctl call, struct units *ret)
 {
-    static const char properties[] =
-        "--property=Id,ActiveState,SubState,Result,ReloadResult,StatusText,"
-        "LoadState,NRestarts,Type,RemainAfterExit,TriggeredBy,Environment,"
-        "EnvironmentFiles,ExecStart,ExecMainStatus,ConsistsOf,Job,"
-        "ExecReload,CanReload,Restart,DefaultDependencies,ControlGroup,"
-        "FragmentPath,"
-        "SourcePath,MainPID,RequiredBy,BoundBy,Names,"
-        "ExecMainExitTimestampMonotonic,"
-        "InactiveExitTimestampMonotonic,ActiveEnterTimestampMonotonic,"
-        "ActiveExitTimestampMonotonic,StateChangeTimestampMonotonic";
-    static const char *const command[] = {"systemctl", "show", "--all",
-                                          properties, "--"};
-    scoped_buf output = {0};
-    size_t count = count_of(command);
-    const char **words = (const char **)arena_get_zeroed(
-        arena, (count + names->size + 1) * sizeof *words);
-    memcpy((void *)words, (const void *)command, sizeof command);
-    registry_each (name, names) {
-        words[count++] = name;
+    scoped_buf option = {0}, output = {0};
+    for (size_t i = 0; i < count_of(properties); i++) {
+        buf_printf(&option, "%s%s", i == 0 ? "--property=" : ",",
+                   properties[i].name);
     }
-    const bool is_read = child_capture(words, &output);
-    *ret = is_read ? split(arena, buf_bytes(&output)) : (struct units){0};
+    call.words = SYSTEMCTL_WORDS("show", "--all", buf_text(&option));
+    call.is_silent = true;
+    call.await.output = &output;
+    const bool is_read = systemctl_run(&call) == 0;
+    *ret = is_read ? units_parse(arena, buf_bytes(&output)) : (struct units){0};
     return is_read;
 }
 
-const struct buf *unit_read_one(struct arena *arena, const char *name)
+bool units_read(struct arena *arena, const struct buf *names, struct units *ret)
 {
-    scoped_buf names = {0};
-    struct units found;
-    buf_puts(&names, name);
-    buf_append_byte(&names, 0);
-    return units_read(arena, &names, &found) && found.count == 1 ? found.all
-                                                                 : NULL;
+    const struct systemctl call = {.units = names,
+                                   .await.silence_ns = CHILD_SILENCE_NS};
+    *ret = (struct units){0};
+    return names->size == 0 || show(arena, call, ret);
 }
 
-const struct buf *units_find(const struct units *units, const char *id)
+static const struct unit *show_one(struct arena *arena, const char *name,
+                                   struct child_await await)
+{
+    const struct systemctl call = {.unit = name, .await = await};
+    struct units found;
+    return show(arena, call, &found) && found.count == 1 ? found.all : NULL;
+}
+
+const struct unit *unit_read_one(struct arena *arena, const char *name)
+{
+    return show_one(arena, name,
+                    (struct child_await){.silence_ns = CHILD_SILENCE_NS});
+}
+
+const struct unit *unit_read_until(struct arena *arena, const char *name,
+                                   int64_t deadline_ns)
+{
+    return show_one(arena, name,
+                    (struct child_await){.deadline_ns = deadline_ns});
+}
+
+const struct unit *units_find(const struct units *units, const char *id)
 {
     for (size_t i = 0; i < units->count; i++) {
-        if (fields_has(&units->all[i], "Id", id)) {
+        if (strcmp(units->all[i].id, id) == 0) {
             return &units->all[i];
         }
     }
     return NULL;
+}
+
+bool unit_list_has(const struct buf *list, const char *name)
+{
+    registry_each (listed, list) {
+        if (strcmp(listed, name) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void unit_put_dependency(struct buf *to, const char *name)
+{
+    for (; *name != '\0'; name++) {
+        buf_printf(to, "%s%c", *name == '\\' ? "\\" : "", *name);
+    }
 }
 
 int64_t units_clock_us(void)
@@ -124,175 +439,7 @@ bool unit_parse_name(const char *word, struct buf *ret)
            ret->data[ret->size - 1] != '@';
 }
 
-/* Returns whichever of two messages systemd has logged last about the unit, or
- * NULL if the journal has neither. */
-static const char *last_message(const struct buf *u, const char *one,
-                                const char *other)
+bool unit_is_group(const struct unit *unit)
 {
-    scoped_buf unit = {0}, found = {0};
-    buf_printf(&unit, "UNIT=%s", fields_get(u, "Id"));
-    const char *const words[] = {"journalctl",    "-qn1", "-oexport", "_PID=1",
-                                 buf_text(&unit), one,    other,      NULL};
-    if (!child_capture(words, &found)) {
-        return NULL;
-    }
-    return strstr(buf_text(&found), one) != NULL     ? one
-           : strstr(buf_text(&found), other) != NULL ? other
-                                                     : NULL;
-}
-
-/* A unit also begins to stop when its daemon sends STOPPING=1, or when it has
- * no main process and its last process exits. Its properties are then those of
- * a requested stop, but systemd logs "Stopping" only for a request. */
-static bool stop_was_requested(const struct buf *u)
-{
-    const int64_t exit_us = fields_number(u, "ExecMainExitTimestampMonotonic");
-    const bool has_main_process = exit_us != 0;
-    if (has_main_process &&
-        exit_us <= fields_number(u, "ActiveExitTimestampMonotonic")) {
-        return false;
-    }
-    const bool can_stop_itself =
-        has_main_process ? strstr(fields_get(u, "Type"), "notify") != NULL
-                         : !fields_has(u, "RemainAfterExit", "yes");
-    const char *last = last_message(u, MESSAGE_STOPPING, MESSAGE_STARTED);
-    return last != NULL ? strcmp(last, MESSAGE_STOPPING) == 0
-                        : !can_stop_itself;
-}
-
-/* Whether a failed unit only ended badly when it was told to stop. Java and
- * shells exit with status 143 then, and others must be killed. */
-static bool was_stopped(const struct buf *u)
-{
-    const bool had_started =
-        fields_number(u, "ActiveEnterTimestampMonotonic") >=
-        fields_number(u, "InactiveExitTimestampMonotonic");
-    /* systemd also stops a unit by itself, as for its watchdog. */
-    const bool is_plain_end = fields_has(u, "Result", "exit-code") ||
-                              fields_has(u, "Result", "signal") ||
-                              fields_has(u, "Result", "timeout");
-    return had_started && is_plain_end &&
-           (fields_has(u, "ExecMainStatus", "143") ||
-            fields_has(u, "Type", "oneshot") || stop_was_requested(u));
-}
-
-/* Restart=always also counts clean exits, and each start erases the result.
- * Only the journal still has it. */
-static bool last_run_succeeded(const struct buf *u)
-{
-    const char *last = last_message(u, MESSAGE_SUCCESS, MESSAGE_FAILURE);
-    return last != NULL && strcmp(last, MESSAGE_SUCCESS) == 0;
-}
-
-static bool keeps_restarting(const struct buf *u)
-{
-    const int64_t up_us =
-        units_clock_us() - fields_number(u, "ActiveEnterTimestampMonotonic");
-    const bool is_steady =
-        !fields_has(u, "ActiveState", "activating") && up_us >= STEADY_US;
-    return fields_number(u, "NRestarts") >= RESTARTS_MIN && !is_steady &&
-           !last_run_succeeded(u);
-}
-
-enum unit_state unit_state_of(const struct buf *unit)
-{
-    const bool has_error = !fields_has(unit, "Result", "success");
-    if (strstr(fields_get(unit, "SubState"), "auto-restart") != NULL) {
-        return has_error ? UNIT_FAILED : UNIT_STARTING;
-    }
-    if (fields_has(unit, "ActiveState", "inactive")) {
-        const bool is_invalid = fields_has(unit, "LoadState", "bad-setting");
-        return is_invalid ? UNIT_FAILED : UNIT_STOPPED;
-    }
-    if (fields_has(unit, "ActiveState", "failed") ||
-        fields_has(unit, "ActiveState", "deactivating")) {
-        const bool is_stopping =
-            fields_has(unit, "ActiveState", "deactivating") && !has_error;
-        return is_stopping || was_stopped(unit) ? UNIT_STOPPED : UNIT_FAILED;
-    }
-    if (keeps_restarting(unit)) {
-        return UNIT_RESTARTING;
-    }
-    return fields_has(unit, "ActiveState", "activating") ? UNIT_STARTING
-                                                         : UNIT_RUNNING;
-}
-
-bool unit_has_ended_by_itself(const struct buf *unit)
-{
-    const bool had_started =
-        fields_number(unit, "ActiveEnterTimestampMonotonic") >=
-        fields_number(unit, "InactiveExitTimestampMonotonic");
-    return !had_started || !stop_was_requested(unit);
-}
-
-bool unit_is_job(const struct buf *unit)
-{
-    return (fields_has(unit, "Type", "oneshot") &&
-            fields_has(unit, "RemainAfterExit", "no")) ||
-           strstr(fields_get(unit, "TriggeredBy"), ".timer") != NULL;
-}
-
-static bool runs_nothing(const char *command)
-{
-    return strstr(command, "/true ; argv") != NULL ||
-           strstr(command, "path=true ") != NULL;
-}
-
-bool unit_is_group(const struct buf *unit)
-{
-    return runs_nothing(fields_get(unit, "ExecStart")) &&
-           !fields_has(unit, "ConsistsOf", "");
-}
-
-bool unit_has_reload_command(const struct buf *unit)
-{
-    bool has = false;
-    registry_each (field, unit) {
-        has |= fnmatch("ExecReload={*", field, 0) == 0 && !runs_nothing(field);
-    }
-    return has;
-}
-
-bool unit_runs_other_program(const struct buf *unit, const char *program)
-{
-    scoped_buf link = {0};
-    struct stat running, wanted;
-    buf_printf(&link, "/proc/%s/exe", fields_get(unit, "MainPID"));
-    return fields_has(unit, "SubState", "running") &&
-           stat(buf_text(&link), &running) == 0 &&
-           stat(program, &wanted) == 0 && running.st_ino != wanted.st_ino;
-}
-
-/* Each file is a field such as "EnvironmentFiles=/a (ignore_errors=no)". */
-bool unit_read_environment_files(const struct buf *unit, struct buf *variables)
-{
-    static const char property[] = "EnvironmentFiles=";
-    bool is_denied = false;
-    registry_each (field, unit) {
-        const char *end = strrchr(field, ' ');
-        if (strncmp(field, property, strlen(property)) == 0 && end != NULL) {
-            const char *start = field + strlen(property);
-            scoped_buf path = {0};
-            buf_printf(&path, "%.*s", (int)(end - start), start);
-            settings_read_file(buf_text(&path), variables);
-            is_denied |= access(buf_text(&path), R_OK) != 0 && errno == EACCES;
-        }
-    }
-    return !is_denied;
-}
-
-bool unit_has_endpoints(const struct buf *unit)
-{
-    static const char *const variables[] = {"ETCDCTL_ENDPOINTS",
-                                            "ETCDCTL_DISCOVERY_SRV"};
-    scoped_buf settings = {0};
-    bool is_found =
-        !unit_read_environment_files(unit, &settings) ||
-        strstr(fields_get(unit, "ExecStart"), " --endpoints") != NULL;
-    for (size_t i = 0; i < count_of(variables); i++) {
-        is_found |=
-            !fields_has(&settings, variables[i], "") ||
-            strstr(fields_get(unit, "Environment"), variables[i]) != NULL;
-    }
-    return is_found;
+    return runs_nothing(unit->exec_start) && unit->consists_of.size > 0;
 }

@@ -19,14 +19,13 @@
 
 #define PIPE_BYTES 65536
 
-/* Hides this process's credentials and service manager from the command. */
+/* Hides this process's credentials from the command. */
 static bool set_environment(const char *release)
 {
     size_t kept = 0;
     for (size_t i = 0; environ[i] != NULL; i++) {
         if (strncmp(environ[i], "ETCDCTL_", 8) != 0 &&
-            strncmp(environ[i], "KEELFS_RELEASE=", 15) != 0 &&
-            strncmp(environ[i], "NOTIFY_SOCKET=", 14) != 0) {
+            strncmp(environ[i], "KEELFS_RELEASE=", 15) != 0) {
             environ[kept++] = environ[i];
         }
     }

@@ -14,6 +14,7 @@
 #include "cmd/ctl/message.h"
 #include "cmd/local/cert_renewal.h"
 #include "cmd/local/clone_check.h"
+#include "cmd/local/units.h"
 #include "cmd/setup/init.h"
 #include "lib/base/text.h"
 #include "lib/net/peer/peer_address.h"
@@ -249,7 +250,7 @@ static void restart(const struct machine *m, bool waits, int64_t timeout_ms)
     const char *unit = machine_unit(true);
     const int64_t now_ms = loop_now_ns() / 1000000;
     (void)fflush(stdout);
-    if (!machine_systemctl("restart", "--no-block", unit)) {
+    if (!systemctl("restart", "--no-block", unit)) {
         ctl_fail(CTL_ERROR, "cannot restart %s: see 'systemctl status %s'",
                  unit, unit);
     }

@@ -15,6 +15,7 @@
 #include "cmd/ctl/json_result.h"
 #include "cmd/ctl/message.h"
 #include "cmd/local/clone_check.h"
+#include "cmd/local/units.h"
 #include "cmd/server/recovery.h"
 #include "cmd/setup/init.h"
 #include "cmd/setup/move.h"
@@ -90,7 +91,7 @@ static pid_t find_server(const char *data)
 static void stop_server(struct recovery *r, bool uses_systemd)
 {
     const char *data = recovery_data_dir(r);
-    if (uses_systemd && !machine_systemctl("stop", NULL, machine_unit(true))) {
+    if (uses_systemd && !systemctl("stop", NULL, machine_unit(true))) {
         (void)recovery_cancel(r);
         ctl_fail(CTL_ERROR,
                  "cannot stop the service: see 'systemctl status keelfs'");
@@ -170,7 +171,7 @@ static void start_and_advise(const struct args *a, const struct machine *m,
         init_print_tokens(m, a);
         return;
     }
-    if (uses_systemd && !machine_systemctl("start", NULL, machine_unit(true))) {
+    if (uses_systemd && !systemctl("start", NULL, machine_unit(true))) {
         ctl_fail(CTL_ERROR,
                  "cannot start the service: see 'journalctl -u keelfs'");
     }
@@ -198,7 +199,7 @@ int ctl_recover(const struct args *a)
     m.is_member &= a->words_count == 0;
     const bool uses_systemd =
         m.has_systemd && a->words_count == 0 &&
-        machine_systemctl("cat", "--no-pager", machine_unit(true));
+        systemctl("cat", "--no-pager", machine_unit(true));
     if (args_int(a, "tokens") > TOKENS_MAX) {
         ctl_fail(CTL_BAD_ARGS, "--tokens must be at most %d", TOKENS_MAX);
     }
@@ -245,9 +246,8 @@ int ctl_recover(const struct args *a)
             why.text);
     }
     if (revision == 0) {
-        const bool restarts =
-            uses_systemd &&
-            machine_systemctl("start", "--no-block", machine_unit(true));
+        const bool restarts = uses_systemd && systemctl("start", "--no-block",
+                                                        machine_unit(true));
         ctl_fail(CTL_ERROR, "%s. No member was removed; the server is %s",
                  why.text, restarts ? "starting again" : "stopped");
     }

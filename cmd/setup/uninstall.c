@@ -69,9 +69,9 @@ static void find_in_use(const struct machine *m, const char *pattern,
         ctl_fail(CTL_ERROR, "cannot ask systemd which units run");
     }
     for (size_t i = 0; i < loaded.count; i++) {
-        if (!fields_has(&loaded.all[i], "ActiveState", "inactive") &&
-            !fields_has(&loaded.all[i], "ActiveState", "failed")) {
-            fields_set(ret, fields_get(&loaded.all[i], "Id"), "");
+        if (loaded.all[i].active != SYSTEMD_INACTIVE &&
+            loaded.all[i].active != SYSTEMD_FAILED) {
+            fields_set(ret, loaded.all[i].id, "");
         }
     }
 }
@@ -132,11 +132,11 @@ static void refuse_if_in_use(const struct machine *m)
 
 static void stop(const char *pattern)
 {
-    if (!machine_systemctl("stop", NULL, pattern)) {
+    if (!systemctl("stop", NULL, pattern)) {
         ctl_fail(CTL_ERROR, "cannot stop %s: see \"systemctl status '%s'\"",
                  pattern, pattern);
     }
-    (void)machine_systemctl("reset-failed", NULL, pattern);
+    (void)systemctl("reset-failed", NULL, pattern);
 }
 
 /* Also removes each directory that this leaves empty, except systemd's own. */

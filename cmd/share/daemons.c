@@ -18,30 +18,28 @@
 /* --- their state --- */
 
 /* The unit of an init script stays active when its last process has ended. */
-static bool has_no_process(const struct buf *unit)
+static bool has_no_process(const struct unit *unit)
 {
-    return fields_has(unit, "ActiveState", "inactive") ||
-           fields_has(unit, "SubState", "exited");
+    return unit->active == SYSTEMD_INACTIVE || unit->sub == SUB_EXITED;
 }
 
-static const char *run_of(const struct buf *unit)
+static bool has_recorded_run(const struct buf *state, const struct unit *unit)
 {
-    return fields_get(unit, "InactiveExitTimestampMonotonic");
+    return !fields_has(state, unit->id, "") &&
+           fields_number(state, unit->id) == unit->inactive_exit_us;
 }
 
-enum daemon_state daemon_state_of(const struct buf *unit,
+enum daemon_state daemon_state_of(const struct unit *unit,
                                   const struct buf *state)
 {
     const enum unit_state own = unit_state_of(unit);
-    const bool is_recorded =
-        fields_has(state, fields_get(unit, "Id"), run_of(unit)) &&
-        run_of(unit)[0] != '\0';
+    const bool is_recorded = has_recorded_run(state, unit);
     if (own == UNIT_FAILED || own == UNIT_RESTARTING) {
         return is_recorded || !unit_is_job(unit) ? DAEMON_DOWN : DAEMON_OFF;
     }
-    if (!fields_has(unit, "Job", "") || own == UNIT_STARTING ||
-        fields_has(unit, "ActiveState", "reloading") ||
-        fields_has(unit, "ActiveState", "deactivating")) {
+    if (unit->has_job || own == UNIT_STARTING ||
+        unit->active == SYSTEMD_RELOADING ||
+        unit->active == SYSTEMD_DEACTIVATING) {
         return DAEMON_CHANGING;
     }
     if (is_recorded && has_no_process(unit)) {
@@ -50,30 +48,27 @@ enum daemon_state daemon_state_of(const struct buf *unit,
     return own == UNIT_RUNNING ? DAEMON_RUNNING : DAEMON_OFF;
 }
 
-void daemon_record_end(const struct buf *before, const struct buf *unit,
+void daemon_record_end(const struct unit *before, const struct unit *unit,
                        struct buf *state)
 {
-    if (fields_has(unit, "Type", "oneshot") || !fields_has(unit, "Job", "")) {
+    if (unit->type == UNIT_TYPE_ONESHOT || unit->has_job) {
         return;
     }
     const bool has_lost_its_processes =
-        fields_has(unit, "SubState", "exited") &&
-        (!fields_has(before, "SubState", "exited") ||
-         fields_has(state, fields_get(unit, "Id"), run_of(before)));
+        unit->sub == SUB_EXITED &&
+        (before->sub != SUB_EXITED || has_recorded_run(state, before));
     /* Only a request leaves a unit inactive after an error, or despite
      * Restart=always. One that starts on demand may exit when it is idle. */
     const bool may_have_given_up =
-        fields_has(unit, "ActiveState", "inactive") &&
-        fields_has(unit, "Result", "success") &&
-        !fields_has(unit, "Restart", "always") &&
-        fields_has(unit, "TriggeredBy", "") &&
-        !fields_has(unit, "Type", "dbus");
+        unit->active == SYSTEMD_INACTIVE && unit->has_succeeded &&
+        !unit->restarts_always && unit->triggered_by.size == 0 &&
+        unit->type != UNIT_TYPE_DBUS;
     /* A daemon that a timer starts would otherwise pass for a job. */
     const bool has_ended =
         unit_is_job(unit) ? unit_state_of(unit) == UNIT_FAILED
                           : may_have_given_up && unit_has_ended_by_itself(unit);
     if (has_lost_its_processes || has_ended) {
-        fields_set(state, fields_get(unit, "Id"), run_of(unit));
+        fields_set_number(state, unit->id, unit->inactive_exit_us);
     }
 }
 
@@ -100,7 +95,7 @@ bool daemons_order(const struct share_settings *s)
     buf_printf(&text, "[Unit]\nAfter=%s\n", s->share);
     (void)daemons_read(&arena, s->units, &daemons);
     for (size_t i = 0; i < daemons.count; i++) {
-        const char *id = fields_get(&daemons.all[i], "Id");
+        const char *id = daemons.all[i].id;
         char path[PATH_MAX];
         scoped_buf dir = {0};
         struct fault why;
@@ -133,10 +128,14 @@ void daemons_order_stop(const struct share_settings *s)
     buf_printf(&about,
                "--description=keelfs, the order of %s.service at a shutdown",
                s->name);
-    buf_printf(&binds, "-pBindsTo=%s", s->share);
-    buf_printf(&before, "-pBefore=%s.service", s->name);
+    buf_puts(&binds, "-pBindsTo=");
+    unit_put_dependency(&binds, s->share);
+    buf_puts(&before, "-pBefore=");
+    unit_put_dependency(&before, s->name);
+    buf_puts(&before, ".service");
     for (size_t i = 0; i < daemons.count; i++) {
-        buf_printf(&before, " %s", fields_get(&daemons.all[i], "Id"));
+        buf_append_byte(&before, ' ');
+        unit_put_dependency(&before, daemons.all[i].id);
     }
     const char *const words[] = {"systemd-run",
                                  "-q",
@@ -164,22 +163,4 @@ void daemons_unorder(const char *name)
         (void)rmdir(dirname(found.gl_pathv[i])); /* unless it has others */
     }
     globfree(&found);
-}
-
-pid_t daemons_spawn_systemctl(const char *command, const struct buf *units)
-{
-    scoped_arena arena = {0};
-    scoped_buf all = {0};
-    size_t count = 0;
-    must(units->size > 0); /* without a unit, reset-failed would act on all */
-    names_split(command, &all);
-    buf_append(&all, (struct bytes){(const uint8_t *)"--", sizeof "--"});
-    buf_append(&all, buf_bytes(units));
-    const char **words =
-        (const char **)arena_new(&arena, all.size + 2, sizeof *words);
-    words[count++] = "systemctl";
-    registry_each (word, &all) {
-        words[count++] = word;
-    }
-    return child_start(&(struct child){.words = words, .input = CHILD_NULL});
 }

@@ -14,12 +14,12 @@ enum daemon_state {
     DAEMON_OFF       /* it was stopped on purpose, or waits for its timer */
 };
 /* `state` has the share's fields (state.h). */
-enum daemon_state daemon_state_of(const struct buf *unit,
+enum daemon_state daemon_state_of(const struct unit *unit,
                                   const struct buf *state);
 /* Some daemons end without an error if they cannot use their files. Given the
  * unit as it was before a change and as it is now, this records such an end in
  * `state`. The unit then counts as down until it is started again. */
-void daemon_record_end(const struct buf *before, const struct buf *unit,
+void daemon_record_end(const struct unit *before, const struct unit *unit,
                        struct buf *state);
 
 /* Gives each daemon a drop-in that orders it after the share, unless the
@@ -30,9 +30,5 @@ bool daemons_order(const struct share_settings *s);
 void daemons_order_stop(const struct share_settings *s);
 /* Removes the drop-ins. */
 void daemons_unorder(const char *name);
-
-/* Starts `systemctl COMMAND` for the units, each of which ends with a NUL.
- * The command is a verb, and may have options after spaces. */
-pid_t daemons_spawn_systemctl(const char *command, const struct buf *units);
 
 #endif

@@ -3,10 +3,10 @@
 #include <glob.h>
 #include <stdio.h>
 
-#include "cmd/common/child.h"
 #include "cmd/common/listing.h"
 #include "cmd/ctl/message.h"
 #include "cmd/local/local_machine.h"
+#include "cmd/local/units.h"
 #include "cmd/share/daemons.h"
 #include "lib/base/path.h"
 #include "lib/base/quote.h"
@@ -58,7 +58,7 @@ static struct shares find_all(struct arena *arena)
         ctl_fail(CTL_ERROR, "cannot ask systemd about this machine's shares");
     }
     for (size_t i = 0; i < loaded.count; i++) {
-        const char *id = fields_get(&loaded.all[i], "Id");
+        const char *id = loaded.all[i].id;
         if (unit_state_of(&loaded.all[i]) != UNIT_STOPPED &&
             strncmp(id, PREFIX, strlen(PREFIX)) == 0) {
             add(arena, id, &found);
@@ -76,7 +76,7 @@ static bool has_daemon_of(struct arena *arena, const struct share_settings *s,
     names_split(s->units, &names);
     (void)units_read(arena, &names, &own);
     for (size_t i = 0; i < own.count; i++) {
-        has |= units_find(units, fields_get(&own.all[i], "Id")) != NULL;
+        has |= units_find(units, own.all[i].id) != NULL;
     }
     return has;
 }
@@ -167,15 +167,16 @@ bool existing_remove(const char *name)
     scoped_buf share = {0}, reload = {0};
     buf_printf(&share, PREFIX "%s" SUFFIX, name);
     buf_printf(&reload, "keelfs-reload@%s" SUFFIX, name);
-    if (!machine_systemctl("disable", NULL, buf_text(&share)) ||
-        !machine_systemctl("stop", NULL, buf_text(&share))) {
+    if (!systemctl("disable", NULL, buf_text(&share)) ||
+        !systemctl("stop", NULL, buf_text(&share))) {
         return false;
     }
     /* It fails for a unit that is no longer loaded. */
-    const char *const reset[] = {"systemctl", "reset-failed", buf_text(&share),
-                                 buf_text(&reload), NULL};
-    (void)child_run(&(struct child){.words = reset, .error = CHILD_NULL});
+    (void)systemctl_run(&(struct systemctl){
+        .words = SYSTEMCTL_WORDS("reset-failed", buf_text(&share),
+                                 buf_text(&reload)),
+        .is_silent = true});
     share_drop_in_write(name, BYTES_NONE);
     daemons_unorder(name);
-    return machine_systemctl("daemon-reload", NULL, NULL);
+    return systemctl("daemon-reload", NULL, NULL);
 }

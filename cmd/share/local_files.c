@@ -15,7 +15,6 @@
 #include "lib/base/quote.h"
 #include "lib/base/safe_path.h"
 #include "lib/base/text.h"
-#include "lib/pki/fields.h"
 
 #define LISTED_MAX 30
 
@@ -107,12 +106,12 @@ static bool process_uses(const char *directory, struct bytes pid)
     return uses;
 }
 
-bool local_files_are_in_use(const char *directory, const struct buf *unit)
+bool local_files_are_in_use(const char *directory, const struct unit *unit)
 {
     /* cgroup v2, then v1 */
     static const char *const roots[] = {"/sys/fs/cgroup",
                                         "/sys/fs/cgroup/systemd"};
-    const char *group = fields_get(unit, "ControlGroup");
+    const char *group = unit->control_group;
     bool is_used = false;
     for (size_t i = 0; i < count_of(roots) && group[0] != '\0'; i++) {
         char dir[PATH_MAX];

@@ -16,6 +16,6 @@ void local_files_record_owners(const char *directory,
 
 /* Whether a process of the unit has the directory, or a file in it, open or as
  * its working directory. It would keep using the hidden files. */
-bool local_files_are_in_use(const char *directory, const struct buf *unit);
+bool local_files_are_in_use(const char *directory, const struct unit *unit);
 
 #endif

@@ -59,53 +59,17 @@ struct share_settings share_settings_of(struct arena *arena, const char *name,
     return s;
 }
 
-/* Decodes what follows a backslash, and returns its length. */
-static size_t take_escape(const char *text, struct buf *to)
-{
-    static const char letters[] = "abfnrtv", codes[] = "\a\b\f\n\r\t\v";
-    const char *letter = strchr(letters, text[0]);
-    uint64_t number;
-    if (strspn(text, "01234567") >= 3 &&
-        text_number((struct bytes){(const uint8_t *)text, 3}, 8, UINT8_MAX,
-                    &number)) {
-        buf_append_byte(to, (uint8_t)number);
-        return 3;
-    }
-    buf_append_byte(to, letter != NULL ? codes[letter - letters] : text[0]);
-    return 1;
-}
-
-/* systemctl puts an assignment with special characters in double quotes. */
-static void read_environment(const char *text, struct buf *variables)
-{
-    while (*(text += strspn(text, " ")) != '\0') {
-        scoped_buf word = {0};
-        const int end = *text == '"' ? *text++ : ' ';
-        while (*text != '\0' && *text != end) {
-            if (*text == '\\' && text[1] != '\0') {
-                text += 1 + take_escape(text + 1, &word);
-            } else {
-                buf_append_byte(&word, (uint8_t)*text++);
-            }
-        }
-        text += *text != '\0';
-        char *value = (char *)(uintptr_t)buf_text(&word);
-        const char *name = strsep(&value, "=");
-        fields_set(variables, name, value != NULL ? value : "");
-    }
-}
-
 bool share_settings_load(const char *name, struct buf *ret_variables)
 {
     scoped_arena arena = {0};
     scoped_buf id = {0};
     buf_printf(&id, "keelfs-share@%s.service", name);
     buf_clear(ret_variables);
-    const struct buf *unit = unit_read_one(&arena, buf_text(&id));
-    if (unit == NULL || !fields_has(unit, "LoadState", "loaded")) {
+    const struct unit *unit = unit_read_one(&arena, buf_text(&id));
+    if (unit == NULL || unit->load != LOAD_LOADED) {
         return false;
     }
-    read_environment(fields_get(unit, "Environment"), ret_variables);
+    buf_append(ret_variables, buf_bytes(&unit->environment));
     (void)unit_read_environment_files(unit, ret_variables);
     return true;
 }

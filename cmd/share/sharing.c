@@ -8,6 +8,7 @@
 #include "cmd/common/job.h"
 #include "cmd/ctl/message.h"
 #include "cmd/local/local_machine.h"
+#include "cmd/local/units.h"
 #include "cmd/share/binding.h"
 #include "cmd/share/commands.h"
 #include "cmd/share/local_files.h"
@@ -46,25 +47,25 @@ static struct share_settings read_settings(struct arena *arena,
 
 /* --- the daemons --- */
 
-static bool is_active(const struct buf *unit)
+static bool is_active(const struct unit *unit)
 {
-    return fields_has(unit, "ActiveState", "active");
+    return unit->active == SYSTEMD_ACTIVE;
 }
 
-static bool starts_early(const struct buf *unit)
+static bool starts_early(const struct unit *unit)
 {
-    return fields_has(unit, "DefaultDependencies", "no");
+    return unit->starts_early;
 }
 
 /* The job of an active unit is a reload. */
-static bool waits_to_start(const struct buf *unit)
+static bool waits_to_start(const struct unit *unit)
 {
-    return !fields_has(unit, "Job", "") && !is_active(unit) &&
-           !fields_has(unit, "ActiveState", "reloading");
+    return unit->has_job && !is_active(unit) &&
+           unit->active != SYSTEMD_RELOADING;
 }
 
 static bool any_daemon(const struct share_settings *s,
-                       bool (*test)(const struct buf *unit))
+                       bool (*test)(const struct unit *unit))
 {
     scoped_arena arena = {0};
     struct units daemons;
@@ -314,7 +315,7 @@ static _Noreturn void run(const char *name)
         daemons_order_stop(&s->settings);
     }
     if (daemons_order(&s->settings)) {
-        (void)machine_systemctl("daemon-reload", NULL, NULL);
+        (void)systemctl("daemon-reload", NULL, NULL);
     }
     runner_publish(s);
     runner_announce(s);

@@ -117,18 +117,15 @@ static char *elected_names(struct overview *o)
 
 /* A masked election says that this machine runs the service on its own. */
 static bool runs_unelected(const struct machine *m,
-                           const struct buf parts[PARTS])
+                           const struct unit parts[PARTS])
 {
-    const struct buf *election = &parts[PART_ELECTION];
-    const bool takes_part = !fields_has(election, "Job", "") ||
-                            !(fields_has(election, "ActiveState", "inactive") ||
-                              fields_has(election, "ActiveState", "failed"));
-    const bool runs = fields_has(&parts[PART_SERVICE], "ActiveState", "active");
-    const bool is_scheduled =
-        fields_has(&parts[PART_TIMER], "ActiveState", "active") &&
-        !daemon_stands_by(m->root, &parts[PART_SERVICE]);
+    const struct unit *election = &parts[PART_ELECTION];
+    const bool takes_part = election->has_job || !unit_is_inactive(election);
+    const bool runs = parts[PART_SERVICE].active == SYSTEMD_ACTIVE;
+    const bool is_scheduled = parts[PART_TIMER].active == SYSTEMD_ACTIVE &&
+                              !daemon_stands_by(m->root, &parts[PART_SERVICE]);
     return (runs || is_scheduled) && !takes_part &&
-           !fields_has(election, "LoadState", "masked");
+           election->load != LOAD_MASKED;
 }
 
 void elections_check_missing(const struct machine *m, struct overview *o)

@@ -4,7 +4,6 @@
 #include <stdio.h>
 
 #include "lib/base/quote.h"
-#include "lib/pki/fields.h"
 
 void finding_set(struct finding *f, enum severity severity, const char *code,
                  const char *format, ...)
@@ -21,7 +20,7 @@ void finding_set(struct finding *f, enum severity severity, const char *code,
 
 const char *finding_report(const struct finding *f, const char *prefix)
 {
-    const char *text = fields_get(f->unit, "StatusText");
+    const char *text = f->unit->status_text;
     const size_t size = strlen(prefix);
     return strncmp(text, prefix, size) == 0 ? text + size : NULL;
 }

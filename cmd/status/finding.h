@@ -3,14 +3,15 @@
 #define CMD_STATUS_FINDING_H
 
 #include "admin/status/overview.h"
+#include "cmd/local/units.h"
 
 struct finding {
     struct arena *arena;
     const struct overview *cluster;
     struct service_row row;
-    const struct buf *unit; /* see units.h */
-    const char *word;       /* the row's name, quoted for a shell */
-    struct buf *daemons;    /* gets the names of the services that were read */
+    const struct unit *unit;
+    const char *word;    /* the row's name, quoted for a shell */
+    struct buf *daemons; /* gets the names of the services that were read */
     enum severity severity;
     const char *code;    /* NULL if there is no problem */
     const char *problem; /* its text, a newline, and its fix */

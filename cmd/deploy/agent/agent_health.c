@@ -56,7 +56,7 @@ static bool may_be_transient(const struct agent *a, enum status st)
     const int64_t failed_ns = loop_now_ns() - a->failing_ns;
     return failed_ns < FAILING_NS ||
            (failed_ns < CHANGING_NS &&
-            (st == ST_BUSY || unit_health_system_is_changing()));
+            (st == ST_BUSY || systemctl_system_is_changing()));
 }
 
 void health_test(struct agent *a,

@@ -7,7 +7,6 @@
 #include "admin/deploy/leaders.h"
 #include "cmd/service/service.h"
 #include "lib/base/file.h"
-#include "lib/pki/fields.h"
 
 static enum status check(const char *name, int size, int64_t since_ns,
                          struct fault *reterr)
@@ -38,7 +37,7 @@ enum status elected_check(const char *name, const char *health,
 {
     enum status st = check(name, (int)strlen(name), since_ns, reterr);
     for (size_t i = 0; st == ST_OK && i < daemons->count; i++) {
-        const char *id = fields_get(&daemons->all[i], "Id");
+        const char *id = daemons->all[i].id;
         const char *suffix = strrchr(id, '.');
         st = suffix != NULL ? check(id, (int)(suffix - id), since_ns, reterr)
                             : ST_OK;

@@ -4,12 +4,10 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "cmd/common/child.h"
 #include "cmd/election/cgroup.h"
 #include "cmd/local/daemon_units.h"
 #include "cmd/local/service_search.h"
 #include "lib/base/text.h"
-#include "lib/pki/fields.h"
 
 /* systemd has a link here for each active unit, to the ID of its run. */
 #define RUNS "/run/systemd/units"
@@ -21,34 +19,31 @@ static const char *const complaints[] = {[CHANGING] = "is starting or stopping",
                                          [RESTARTING] = "keeps restarting"};
 
 /* A job runs only now and then, and an election supervises its own service. */
-static bool is_exempt(const struct buf *unit)
+static bool is_exempt(const struct unit *unit)
 {
     return unit_is_job(unit) || daemon_is_elected("", unit);
 }
 
 /* Whether D-Bus, or a socket or path that is active, would start the unit. */
-static bool starts_on_demand(const struct buf *unit)
+static bool starts_on_demand(const struct unit *unit)
 {
     scoped_arena arena = {0};
     struct units triggers = {0};
-    bool is_ready = fields_has(unit, "Type", "dbus");
-    if (!fields_has(unit, "TriggeredBy", "")) {
-        (void)daemons_read(&arena, fields_get(unit, "TriggeredBy"), &triggers);
-    }
+    bool is_ready = unit->type == UNIT_TYPE_DBUS;
+    (void)units_read(&arena, &unit->triggered_by, &triggers);
     for (size_t i = 0; i < triggers.count; i++) {
-        is_ready |= fields_has(&triggers.all[i], "ActiveState", "active");
+        is_ready |= triggers.all[i].active == SYSTEMD_ACTIVE;
     }
     return is_ready;
 }
 
-static enum condition condition_of(const struct buf *unit)
+static enum condition condition_of(const struct unit *unit)
 {
-    const bool is_changing = !fields_has(unit, "Job", "") ||
-                             fields_has(unit, "ActiveState", "deactivating");
+    const bool is_changing =
+        unit->has_job || unit->active == SYSTEMD_DEACTIVATING;
     /* The unit of an init script stays active after its last process. */
     const bool has_lost_its_processes =
-        fields_has(unit, "SubState", "exited") &&
-        !fields_has(unit, "Type", "oneshot");
+        unit->sub == SUB_EXITED && unit->type != UNIT_TYPE_ONESHOT;
     if (is_exempt(unit)) {
         return WELL;
     }
@@ -71,14 +66,13 @@ static enum condition condition_of(const struct buf *unit)
 static void describe_runs(const struct units *daemons, struct buf *to)
 {
     for (size_t i = 0; i < daemons->count; i++) {
-        const struct buf *unit = &daemons->all[i];
+        const struct unit *unit = &daemons->all[i];
         char path[PATH_MAX], run[64] = "";
         scoped_buf pids = {0};
         if (!is_exempt(unit)) {
-            (void)snprintf(path, sizeof path, RUNS "/invocation:%s",
-                           fields_get(unit, "Id"));
+            (void)snprintf(path, sizeof path, RUNS "/invocation:%s", unit->id);
             (void)!readlink(path, run, sizeof run - 1);
-            cgroup_list(fields_get(unit, "ControlGroup"), &pids);
+            cgroup_list(unit->control_group, &pids);
         }
         buf_printf(to, "%d %s %d\n", is_exempt(unit), run, pids.size > 0);
     }
@@ -106,8 +100,7 @@ enum status unit_health_check(struct unit_health *h, const char *names,
         const enum condition c = condition_of(&h->daemons.all[i]);
         if (c != WELL) {
             return fault_set(reterr, c == CHANGING ? ST_BUSY : ST_INVALID,
-                             "%s %s", fields_get(&h->daemons.all[i], "Id"),
-                             complaints[c]);
+                             "%s %s", h->daemons.all[i].id, complaints[c]);
         }
     }
     buf_append(&h->runs, buf_bytes(&runs));
@@ -122,20 +115,20 @@ bool unit_health_is_unchanged(const struct unit_health *h)
            bytes_equal(buf_bytes(&runs), buf_bytes(&h->runs));
 }
 
-static void add_name(struct buf *list, const struct buf *unit)
+static void add_name(struct buf *list, const struct unit *unit)
 {
-    buf_printf(list, "%s%s", list->size > 0 ? " " : "", fields_get(unit, "Id"));
+    buf_printf(list, "%s%s", list->size > 0 ? " " : "", unit->id);
 }
 
 /* A group whose daemons are all in use is named itself, because their names may
  * change with an upgrade. */
-static void choose_daemons(const struct buf *unit, struct buf *to)
+static void choose_daemons(const struct unit *unit, struct buf *to)
 {
     scoped_arena arena = {0};
     struct units daemons;
     const size_t size = to->size;
     size_t count = 0;
-    (void)daemons_read(&arena, fields_get(unit, "Id"), &daemons);
+    (void)daemons_read(&arena, unit->id, &daemons);
     for (size_t i = 0; i < daemons.count; i++) {
         if (!unit_is_job(&daemons.all[i]) &&
             condition_of(&daemons.all[i]) != STOPPED) {
@@ -162,15 +155,4 @@ enum status unit_health_choose(const char *service, struct buf *to,
                ? fault_set(reterr, ST_NOT_FOUND,
                            "no service called %s is running", service)
                : st;
-}
-
-bool unit_health_system_is_changing(void)
-{
-    scoped_buf state = {0};
-    /* It prints the state even if it fails. */
-    (void)child_capture(
-        (const char *[]){"systemctl", "is-system-running", NULL}, &state);
-    return strcmp(buf_text(&state), "initializing\n") == 0 ||
-           strcmp(buf_text(&state), "starting\n") == 0 ||
-           strcmp(buf_text(&state), "stopping\n") == 0;
 }

@@ -26,7 +26,5 @@ bool unit_health_is_unchanged(const struct unit_health *h);
  * is none. */
 enum status unit_health_choose(const char *service, struct buf *to,
                                struct fault *reterr) MUST_USE;
-/* Whether systemd is booting this machine or shutting it down. */
-bool unit_health_system_is_changing(void);
 
 #endif

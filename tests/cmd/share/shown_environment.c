@@ -2,23 +2,25 @@
 
 #include "cmd/local/units.h"
 #include "cmd/share/settings.h"
-#include "lib/pki/fields.h"
+#include "lib/base/text.h"
 
-static struct buf unit;
+static struct unit *unit;
 
 __typeof__(unit_read_one) fake_unit_read_one __asm__("__wrap_unit_read_one");
-const struct buf *fake_unit_read_one(struct arena *arena, const char *name)
+const struct unit *fake_unit_read_one(struct arena *arena, const char *name)
 {
     (void)arena;
     (void)name;
-    return &unit;
+    return unit;
 }
 
 void shown_environment_load(const char *text, struct buf *ret_variables)
 {
-    unit = (struct buf){0};
-    fields_set(&unit, "LoadState", "loaded");
-    fields_set(&unit, "Environment", text);
+    scoped_arena arena = {0};
+    scoped_buf output = {0};
+    buf_printf(&output, "LoadState=loaded\nEnvironment=%.*s",
+               (int)strcspn(text, "\n"), text);
+    unit = units_parse(&arena, buf_bytes(&output)).all;
     must(share_settings_load("app", ret_variables));
-    buf_fini(&unit);
+    unit = NULL;
 }

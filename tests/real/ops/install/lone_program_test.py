@@ -17,7 +17,7 @@ SOURCE = pathlib.Path(__file__).resolve().parents[4]
 
 # Knows the units that are installed, and records its other calls.
 SYSTEMCTL = """#!/bin/sh
-[ "$2" != cat ] || exec test -e "$KEELFS_ROOT/etc/systemd/system/$3"
+[ "$2" != cat ] || exec test -e "$KEELFS_ROOT/etc/systemd/system/$4"
 echo "$2" >>"$KEELFS_ROOT/calls"
 """
 

@@ -30,9 +30,14 @@ ID = re.compile(r"\b[0-9a-f]{13,16}\b|^\d+(?=  \d{4}-)|(?<= )\d+(?= --yes)")  # 
 END = "--- end of what it prints ---"
 
 SYSTEMCTL = r"""#!/bin/bash
-# systemctl [OPTION...] start|stop|restart|kill|disable UNIT [OPTION]: as the unit does
-while [[ $1 == -* ]]; do shift; done
+# systemctl [OPTION...] start|stop|restart|kill|disable [OPTION...] UNIT: as the unit does
 [[ $* != "enable --now keelfs" ]] || set -- start keelfs
+words=() blocks=yes
+for word; do
+    [[ $word == -* ]] || words+=("$word")
+    [[ $word != --no-block ]] || blocks=no
+done
+set -- "${words[@]}"
 log=/var/log/keelfs.log pid=/run/keelfs.pid
 [[ $1$2 != reload*nginx ]] || exec nginx -s reload
 if [[ $2 == keelfs-agent@* ]]; then
@@ -58,7 +63,7 @@ start | restart)
             exec setsid keelfs server) </dev/null >$log 2>&1 &
         echo $! >$pid
     fi 2>/dev/null
-    [[ $3 != --no-block ]] || exit 0
+    [[ $blocks == yes ]] || exit 0
     for _ in $(seq $START_POLLS); do
         kill -0 "$(cat $pid)" 2>/dev/null && ! grep -q 'ready to serve' $log || break
         [[ $2 != keelfs-mount* || ! -d /cluster/.keelfs ]] || break

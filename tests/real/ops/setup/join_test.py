@@ -577,7 +577,7 @@ def with_systemd_the_command_enables_the_service_and_waits_for_it(_):
     contains(init.communicate()[0], "enabled and running")
     n1.stop()
     n1.run("leave", "--force")
-    expect_equal(n1.read("calls").replace("--quiet ", "").replace(" keelfs.service", "").splitlines(),
+    expect_equal(n1.read("calls").replace("--quiet ", "").replace(" -- keelfs.service", "").splitlines(),
                  ["enable", "start", "disable --now"])
 
 
