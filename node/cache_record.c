@@ -11,12 +11,12 @@
 #include "lib/base/hash/crc32c.h"
 #include "lib/base/log.h"
 #include "lib/base/must.h"
+#include "lib/base/time_units.h"
 #include "lib/net/loop.h"
 
 /* The file holds the end time of the cache leases, the time of writing, the
  * applied index and a CRC-32C. */
 #define RECORD_SIZE 28
-#define SECOND_NS   INT64_C(1000000000)
 /* An upper bound on a cache lease's duration, whatever the flags are. */
 #define LEASE_MAX_NS (3600 * SECOND_NS)
 

@@ -8,11 +8,12 @@
 #include "client/cache/internal.h"
 #include "client/cache/record.h"
 #include "client/client.h"
+#include "lib/base/clock.h"
 #include "lib/base/codec.h"
 #include "lib/kv/locks.h"
 
-#define RETRY_NS_MIN (1000 * NS_PER_MS)
-#define RETRY_NS_MAX (60000 * NS_PER_MS)
+#define RETRY_NS_MIN (1000 * MS_NS)
+#define RETRY_NS_MAX (60000 * MS_NS)
 #define FAILED_TEXT                                                            \
     "cannot write to cache_dir: %s; the mount will retry; until a retry "      \
     "succeeds, the mount cannot start without the cluster"
@@ -208,7 +209,7 @@ static const char *restore(struct cache *c, struct bytes state)
     if (size > c->options.size_max) {
         return "it is larger than cache_max";
     }
-    const int64_t now_ns = mirror_wall_ns();
+    const int64_t now_ns = clock_ns(CLOCK_REALTIME);
     while (r.left.size > 0 && cache_read_item(read_sized(&r), &item)) {
         (void)mirror_put(m, &item, NULL, now_ns);
     }
@@ -251,7 +252,7 @@ struct cache *cache_new(struct mirror *m, const struct cache_options *options)
                                       .size_max = options->size_max,
                                       .done = written};
     c->retry_pause_ns = RETRY_NS_MIN;
-    c->contact_ns = mirror_wall_ns();
+    c->contact_ns = clock_ns(CLOCK_REALTIME);
     m->keys.keeps_all = c->is_complete = true;
     cache_batches_init(c);
     c->gate.on_response = cache_on_response;

@@ -4,9 +4,10 @@
 
 #include "client/cache/internal.h"
 #include "client/client.h"
+#include "lib/base/clock.h"
 
-#define TICK_NS (250 * NS_PER_MS)
-#define IDLE_NS (5000 * NS_PER_MS)
+#define TICK_NS (250 * MS_NS)
+#define IDLE_NS (5000 * MS_NS)
 /* The timeout of a probe. The client switches endpoints after a timeout, so
  * this leaves time to try a second one within MIRROR_UNREACHABLE_MS. */
 #define PROBE_MS 2000
@@ -28,7 +29,7 @@ void cache_on_response(struct mirror_gate *gate, enum status st)
         cache_refuse(c);
     } else if (st == ST_OK) {
         c->unanswered_ns = 0;
-        c->contact_ns = mirror_wall_ns();
+        c->contact_ns = clock_ns(CLOCK_REALTIME);
         if (gate->unreachable_since_ns != 0) {
             end_staleness(c);
         }
@@ -87,8 +88,7 @@ void cache_check_contact(void *cache)
     } else if (c->gate.unreachable_since_ns == 0 && !c->gate.is_refused &&
                (reach == CLIENT_UNREACHABLE ||
                 (c->unanswered_ns != 0 &&
-                 now_ns - c->unanswered_ns >=
-                     MIRROR_UNREACHABLE_MS * NS_PER_MS))) {
+                 now_ns - c->unanswered_ns >= MIRROR_UNREACHABLE_MS * MS_NS))) {
         c->gate.unreachable_since_ns = c->contact_ns;
         if (cache_has_state(c)) {
             cache_log(

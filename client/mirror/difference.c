@@ -5,6 +5,7 @@
  * then the puts in order of revision. */
 
 #include "client/mirror/internal.h"
+#include "lib/base/clock.h"
 #include "lib/kv/locks.h"
 
 void mirror_difference_clear(struct mirror_difference *d)
@@ -138,7 +139,7 @@ static void remove_unseen(struct mirror *m, struct deletions *gone,
 void mirror_difference_apply(struct mirror *m)
 {
     struct mirror_difference *d = &m->difference;
-    const int64_t now_ns = mirror_wall_ns();
+    const int64_t now_ns = clock_ns(CLOCK_REALTIME);
     struct kv_event *puts = xcalloc(d->count + 1, sizeof *puts);
     struct deletions gone = {0};
     if (d->count > 1) {

@@ -260,7 +260,7 @@ static void times_done(struct kv_call *call)
     }
     if (spec->serializable && call->status != ST_OK &&
         call->status != ST_CANCELED && m->state != MIRROR_STOPPED) {
-        m->times_ns = loop_now_ns() + TIMES_PAUSE_MS * NS_PER_MS;
+        m->times_ns = loop_now_ns() + TIMES_PAUSE_MS * MS_NS;
     } else if (call->status != ST_OK && call->status != ST_DENIED) {
         mirror_respond(req, call->status);
         return;

@@ -15,7 +15,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "cmd/common/job.h"
+#include "lib/base/clock.h"
 
 #define POLL_MS_MAX 16
 
@@ -155,7 +155,7 @@ static bool take_output(int fd, const struct child_await *how)
 
 static bool is_overdue(const struct child_await *how, int64_t heard_ns)
 {
-    const int64_t now_ns = job_now_ns();
+    const int64_t now_ns = clock_ns(CLOCK_BOOTTIME);
     const bool is_late = how->deadline_ns != 0 && now_ns >= how->deadline_ns;
     const bool is_silent =
         how->silence_ns != 0 && now_ns - heard_ns >= how->silence_ns;
@@ -165,11 +165,11 @@ static bool is_overdue(const struct child_await *how, int64_t heard_ns)
 static int await_exit(pid_t pid, int fd, const struct child_await *how)
 {
     struct pollfd output = {.fd = fd, .events = POLLIN};
-    int64_t heard_ns = job_now_ns();
+    int64_t heard_ns = clock_ns(CLOCK_BOOTTIME);
     int status = W_EXITCODE(127, 0), wait_ms = 1;
     while (waitpid(pid, &status, WNOHANG) == 0) {
         if (take_output(fd, how)) {
-            heard_ns = job_now_ns();
+            heard_ns = clock_ns(CLOCK_BOOTTIME);
         }
         if (is_overdue(how, heard_ns)) {
             (void)kill(-pid, SIGKILL);

@@ -49,7 +49,7 @@ int child_run(const struct child *c);
 
 /* Every field is optional. */
 struct child_await {
-    int64_t deadline_ns; /* by job_now_ns() */
+    int64_t deadline_ns; /* by CLOCK_BOOTTIME, as job_now_ns() */
     int64_t silence_ns;  /* the longest time without output */
     struct buf *output;  /* standard output is appended to it */
     bool adds_errors;    /* so is standard error */

@@ -6,9 +6,9 @@
 #include <fcntl.h>
 #include <signal.h>
 #include <stdatomic.h>
-#include <time.h>
 #include <unistd.h>
 
+#include "lib/base/clock.h"
 #include "lib/base/must.h"
 
 /* Signals within this time of the first count as the same request to stop. */
@@ -32,9 +32,7 @@ static struct {
 static void on_stop_signal(int number)
 {
     const int error = errno;
-    struct timespec now;
-    (void)clock_gettime(CLOCK_MONOTONIC, &now); /* cannot fail for this clock */
-    const int64_t now_ns = now.tv_sec * INT64_C(1000000000) + now.tv_nsec;
+    const int64_t now_ns = clock_ns(CLOCK_MONOTONIC);
     int64_t first_ns = 0;
     if (atomic_compare_exchange_strong(&state.first_ns, &first_ns, now_ns)) {
         const uint8_t byte = (uint8_t)number;

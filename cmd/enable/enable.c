@@ -16,6 +16,7 @@
 #include "cmd/local/install.h"
 #include "cmd/local/service_search.h"
 #include "cmd/local/units.h"
+#include "lib/base/clock.h"
 #include "lib/base/safe_path.h"
 #include "lib/base/text.h"
 #include "lib/pki/records.h"
@@ -301,7 +302,6 @@ int ctl_enable(const struct args *a)
     static struct earlier e;
     scoped_buf text = {0}, settings = {0};
     struct fault outcome = {.text = "systemctl has failed"};
-    struct timespec now = {0};
     instance_open(&i, a);
     check_machine(&i);
     save_file(&e.settings, instance_text(&i, "%s/%s", i.dir, i.file));
@@ -326,7 +326,7 @@ int ctl_enable(const struct args *a)
 
     const bool starts = differs || !is_up(e.unit);
     const int64_t timeout_ms = args_ms(a, "timeout");
-    (void)clock_gettime(CLOCK_REALTIME, &now);
+    const struct timespec now = clock_after(CLOCK_REALTIME, 0);
     const char *since = instance_text(
         &i, "--since=@%lld.%06ld", (long long)now.tv_sec, now.tv_nsec / 1000);
     readiness_defer_signals();

@@ -8,17 +8,15 @@
 #include "cmd/ctl/binary_data.h"
 #include "cmd/ctl/rpc.h"
 #include "cmd/flags/flag_value.h"
+#include "lib/base/clock.h"
 #include "lib/base/fault.h"
-#include "lib/base/time_units.h"
 
 #define TIME_SIZE 48
 
 struct revision_argument revision_parse(const char *text)
 {
     struct revision_argument r = {.text = text};
-    struct timespec now;
-    (void)clock_gettime(CLOCK_REALTIME, &now);
-    const int64_t now_ns = now.tv_sec * SECOND_NS + now.tv_nsec;
+    const int64_t now_ns = clock_ns(CLOCK_REALTIME);
     /* Flags accept numbers such as +16 and 0x10. */
     if (!moment_parse(text, now_ns, MOMENT_LOCAL, &r.moment) &&
         (!flag_value_int(text, &r.moment.revision) || r.moment.revision < 0)) {

@@ -2,8 +2,8 @@
 
 #include <fnmatch.h>
 #include <stddef.h>
-#include <time.h>
 
+#include "lib/base/clock.h"
 #include "lib/base/text.h"
 #include "lib/pki/records.h"
 
@@ -422,9 +422,7 @@ void unit_put_dependency(struct buf *to, const char *name)
 
 int64_t units_clock_us(void)
 {
-    struct timespec now = {0};
-    (void)clock_gettime(CLOCK_MONOTONIC, &now);
-    return (int64_t)now.tv_sec * 1000000 + now.tv_nsec / 1000;
+    return clock_ns(CLOCK_MONOTONIC) / US_NS;
 }
 
 bool unit_parse_name(const char *word, struct buf *ret)

@@ -5,11 +5,11 @@
 #include <string.h>
 #include <time.h>
 
+#include "lib/base/clock.h"
 #include "lib/base/json.h"
 #include "lib/base/log.h"
 #include "lib/base/must.h"
 #include "lib/base/text.h"
-#include "lib/base/time_units.h"
 #include "lib/net/tls/tls_expiry.h"
 
 #define REPEAT_NS (SECOND_NS * 24 * 3600)
@@ -29,9 +29,7 @@ struct report {
 static bool visit_all(const struct expiry_set *set, struct buf *to,
                       void (*visit)(void *arg, const struct tls_expiry *e))
 {
-    struct timespec now;
-    must(clock_gettime(CLOCK_REALTIME, &now) == 0);
-    struct report r = {.to = to, .now_s = now.tv_sec};
+    struct report r = {.to = to, .now_s = clock_unix_s()};
     for (size_t i = 0; i < count_of(set->uses); i++) {
         if (set->uses[i].tls != NULL) {
             r.use = set->uses[i].name;

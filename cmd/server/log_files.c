@@ -20,6 +20,7 @@
 #include <unistd.h>
 
 #include "cmd/flags/flag_value.h"
+#include "lib/base/clock.h"
 #include "lib/base/log.h"
 #include "lib/base/log_access.h"
 #include "lib/base/log_file.h"
@@ -29,7 +30,6 @@
 
 #define JOURNAL     "/run/systemd/journal/socket"
 #define STAMP_SIZE  sizeof "-2026-01-31T23-59-59.123"
-#define DAY_S       86400
 #define BACKUPS_MAX 1000
 #define LOG_MODE    0640
 #define ACCESS_MODE 0600
@@ -187,10 +187,9 @@ static size_t stem_of(const char *name)
 
 static bool backup_name(const struct log_files *f, char *to, size_t size)
 {
-    struct timespec now;
+    const struct timespec now = clock_after(CLOCK_REALTIME, 0);
     struct tm parts;
     char stamp[STAMP_SIZE];
-    (void)clock_gettime(CLOCK_REALTIME, &now); /* cannot fail for this clock */
     if (f->rotation.local_time) {
         (void)localtime_r(&now.tv_sec, &parts);
     } else {
@@ -224,11 +223,9 @@ static bool is_too_old(const struct log_files *f, int directory,
                        const char *name)
 {
     struct stat info;
-    struct timespec now;
-    (void)clock_gettime(CLOCK_REALTIME, &now); /* cannot fail for this clock */
     return f->rotation.age_days > 0 &&
            fstatat(directory, name, &info, 0) == 0 &&
-           now.tv_sec - info.st_mtime > f->rotation.age_days * DAY_S;
+           clock_unix_s() - info.st_mtime > f->rotation.age_days * DAY_S;
 }
 
 static void remove_old(const struct log_files *f, int parent)

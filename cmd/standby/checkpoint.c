@@ -2,10 +2,10 @@
 
 #include <inttypes.h>
 #include <stdio.h>
-#include <time.h>
 
 #include "cmd/ctl/print.h"
 #include "cmd/standby/leases.h"
+#include "lib/base/clock.h"
 #include "lib/proto/wire.h"
 
 #define KEY_PREFIX ((struct bytes){(const uint8_t *)"\0keelfs/standby/", 16})
@@ -78,13 +78,6 @@ void checkpoint_write(struct buf *txn, const Keelfspb__StandbyCheckpoint *c,
     wire_end(txn, op);
 }
 
-int64_t checkpoint_now_ns(void)
-{
-    struct timespec now;
-    (void)clock_gettime(CLOCK_REALTIME, &now);
-    return now.tv_sec * INT64_C(1000000000) + now.tv_nsec;
-}
-
 void checkpoint_print(const struct args *a,
                       const Keelfspb__StandbyCheckpoint *c)
 {
@@ -93,7 +86,7 @@ void checkpoint_print(const struct args *a,
     const char *state = c->promoted       ? "promoted"
                         : c->must_compare ? "copying"
                                           : "standby";
-    const int64_t lag_ns = checkpoint_now_ns() - c->current_ns;
+    const int64_t lag_ns = clock_ns(CLOCK_REALTIME) - c->current_ns;
     const int64_t lag_s = lag_ns > 0 ? lag_ns / 1000000000 : 0;
     const bool has_lag = c->current_ns != 0 && !c->promoted;
     if (print_form(a) == FORM_JSON) {

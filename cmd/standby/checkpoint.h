@@ -28,7 +28,5 @@ void checkpoint_promote(const struct args *a);
 
 void checkpoint_print(const struct args *a,
                       const Keelfspb__StandbyCheckpoint *c);
-/* The Unix time, as in the field current_ns. */
-int64_t checkpoint_now_ns(void);
 
 #endif

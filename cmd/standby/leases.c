@@ -4,6 +4,7 @@
 
 #include "cmd/standby/sites.h"
 #include "lib/base/hash/crc32c.h"
+#include "lib/base/time_units.h"
 #include "lib/proto/wire.h"
 
 /* A parked TTL is PARKED, plus 12 bits that identify the standby, plus 20 bits
@@ -11,7 +12,6 @@
 #define PARKED        (INT64_C(1) << 32)
 #define IN_HOURS      (INT64_C(1) << 19)
 #define TTL_MASK      (2 * IN_HOURS - 1)
-#define HOUR_S        3600
 #define COLLECTED_MIN 2 /* leases that one leases_collect() examines */
 
 typedef Etcdserverpb__LeaseTimeToLiveResponse lease_facts;

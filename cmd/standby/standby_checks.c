@@ -7,6 +7,7 @@
 #include "cmd/common/progress.h"
 #include "cmd/standby/checkpoint.h"
 #include "cmd/standby/leases.h"
+#include "lib/base/clock.h"
 #include "lib/kv/links.h"
 
 #define HEARTBEAT_NS INT64_C(5000000000)
@@ -339,7 +340,7 @@ static bool try_to_verify_source(void)
 {
     Keelfspb__StandbyCheckpoint *c = &standby.next;
     Etcdserverpb__ResponseHeader before, after;
-    const int64_t now_ns = checkpoint_now_ns();
+    const int64_t now_ns = clock_ns(CLOCK_REALTIME);
     if (!read_revision(&before)) {
         return false;
     }
@@ -513,7 +514,7 @@ void standby_begin(const struct args *a)
         ctl_fail(CTL_ERROR, "cannot get a random number from the kernel");
     }
     standby.args = a;
-    standby.begun_ns = checkpoint_now_ns();
+    standby.begun_ns = clock_ns(CLOCK_REALTIME);
     sites.retries = true;
     do {
         load(writer);
@@ -524,7 +525,7 @@ void standby_begin(const struct args *a)
 void standby_tick(void)
 {
     Etcdserverpb__ResponseHeader header;
-    const int64_t now_ns = checkpoint_now_ns();
+    const int64_t now_ns = clock_ns(CLOCK_REALTIME);
     standby_reach(standby.next.revision);
     if (standby.probe_ns == 0 && read_revision(&header)) {
         standby.probe_revision = header.revision;

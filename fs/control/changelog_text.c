@@ -5,9 +5,8 @@
 #include <time.h>
 
 #include "lib/base/json.h"
+#include "lib/base/time_units.h"
 #include "lib/kv/author.h"
-
-#define NS_PER_S INT64_C(1000000000)
 
 static void put(struct buf *to, const char *text)
 {
@@ -30,14 +29,15 @@ static void put_bytes(struct buf *to, const char *name, struct bytes b)
 
 static void put_time(struct buf *to, int64_t ns)
 {
-    const time_t seconds = (time_t)(ns / NS_PER_S);
+    const time_t seconds = (time_t)(ns / SECOND_NS);
     struct tm t;
     char text[64], fraction[16];
     if (ns <= 0 || gmtime_r(&seconds, &t) == NULL ||
         strftime(text, sizeof text, ",\"time\":\"%Y-%m-%dT%H:%M:%S", &t) == 0) {
         return; /* the revision has no time */
     }
-    (void)snprintf(fraction, sizeof fraction, ".%09dZ\"", (int)(ns % NS_PER_S));
+    (void)snprintf(fraction, sizeof fraction, ".%09dZ\"",
+                   (int)(ns % SECOND_NS));
     put(to, text);
     put(to, fraction);
 }

@@ -16,6 +16,7 @@
 
 #include "fs/proc/procfs.h"
 #include "lib/base/array.h"
+#include "lib/base/clock.h"
 #include "lib/base/hmap.h"
 #include "lib/base/mount_table.h"
 #include "lib/base/text.h"
@@ -187,13 +188,6 @@ static void check_mounts(struct fs_look *look, uint32_t process,
     buf_fini(&own);
 }
 
-static int64_t thread_cpu_ns(void)
-{
-    struct timespec t = {0};
-    (void)clock_gettime(CLOCK_THREAD_CPUTIME_ID, &t);
-    return t.tv_sec * INT64_C(1000000000) + t.tv_nsec;
-}
-
 /* Starts with the last scan's main holder, and stops once all directories are
  * known to be held, so that a lasting watcher causes no search of the rest. */
 void fs_holders_look(struct fs_look *look)
@@ -201,7 +195,7 @@ void fs_holders_look(struct fs_look *look)
     static const struct timespec pause = {.tv_nsec = PAUSE_NS};
     /* Do not wait again for the process that hung in the last scan. */
     const long hung = look->hung;
-    const int64_t began_ns = thread_cpu_ns();
+    const int64_t began_ns = clock_ns(CLOCK_THREAD_CPUTIME_ID);
     struct fs_proc all = fs_proc_open(0, "");
     struct buf namespaces = {0};
     unsigned pauses = 0;
@@ -232,5 +226,5 @@ void fs_holders_look(struct fs_look *look)
     }
     fs_proc_close(&all);
     buf_fini(&namespaces);
-    look->cpu_ns = thread_cpu_ns() - began_ns;
+    look->cpu_ns = clock_ns(CLOCK_THREAD_CPUTIME_ID) - began_ns;
 }

@@ -1,10 +1,10 @@
 #include "lib/base/log_limit.h"
 
 #include "lib/base/must.h"
+#include "lib/base/time_units.h"
 
 #define PAUSE_NS      (10 * INT64_C(1000000000))
 #define FORGET_NS     (60 * INT64_C(1000000000))
-#define HOUR_NS       (3600 * INT64_C(1000000000))
 #define DOUBLINGS_MAX 6
 
 /* Returns the event with that key, or else the least recent one. */
@@ -33,7 +33,7 @@ bool log_limit_allows(struct log_limit *l, uint64_t key, unsigned burst,
         return false;
     }
     if (burst == LOG_LIMIT_HOURLY) {
-        e->next_ns = now_ns + HOUR_NS;
+        e->next_ns = now_ns + HOUR_S * SECOND_NS;
     } else if (++e->logged >= burst) {
         const uint64_t over = e->logged - burst;
         e->next_ns =

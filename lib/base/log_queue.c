@@ -13,6 +13,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "lib/base/clock.h"
 #include "lib/base/log_file.h"
 
 /* The end of each buffer is reserved for errors, because an error may explain
@@ -54,12 +55,9 @@ bool log_output_write(const struct log_output *output, const char *line,
     return log_file_write(output->fd, line, size) == size;
 }
 
-static struct timespec in_seconds(int seconds)
+static int64_t monotonic_s(void)
 {
-    struct timespec at;
-    (void)clock_gettime(CLOCK_MONOTONIC, &at); /* cannot fail for this clock */
-    at.tv_sec += seconds;
-    return at;
+    return clock_ns(CLOCK_MONOTONIC) / SECOND_NS;
 }
 
 static bool is_empty(const struct batch *b)
@@ -69,7 +67,7 @@ static bool is_empty(const struct batch *b)
 
 static void count_drop(struct log_queue *q)
 {
-    q->dropped_s = in_seconds(0).tv_sec;
+    q->dropped_s = monotonic_s();
     q->dropped++;
 }
 
@@ -131,7 +129,7 @@ static void write_batch(struct log_queue *q, struct batch *b)
  * returns an empty batch after one second. */
 static struct batch *next_batch(struct log_queue *q)
 {
-    const struct timespec tend_at = in_seconds(1);
+    const struct timespec tend_at = clock_after(CLOCK_MONOTONIC, SECOND_NS);
     (void)pthread_mutex_lock(&q->mutex);
     q->is_writing = false;
     (void)pthread_cond_broadcast(&q->emptied);
@@ -155,8 +153,8 @@ static void *thread_main(void *arg)
     time_t tended_s = -1;
     for (;;) {
         write_batch(q, next_batch(q));
-        if (q->output.tend != NULL && in_seconds(0).tv_sec != tended_s) {
-            tended_s = in_seconds(0).tv_sec;
+        if (q->output.tend != NULL && monotonic_s() != tended_s) {
+            tended_s = monotonic_s();
             q->output.tend();
         }
         if (q->kind == LOG_QUEUE_BULK) {
@@ -233,7 +231,7 @@ uint64_t log_queue_dropped(const struct log_queue *q)
 
 bool log_queue_dropped_within(const struct log_queue *q, int seconds)
 {
-    return q->dropped > 0 && in_seconds(-seconds).tv_sec < q->dropped_s;
+    return q->dropped > 0 && monotonic_s() - seconds < q->dropped_s;
 }
 
 void log_queue_flush_stdout(struct log_queue *q)
@@ -250,7 +248,8 @@ bool log_queue_drain(struct log_queue *q)
     (void)pthread_mutex_lock(&q->mutex);
     while (progresses && (q->is_writing || !is_empty(q->filling))) {
         const uint64_t written = q->written;
-        const struct timespec limit = in_seconds(LOG_DRAIN_S);
+        const struct timespec limit =
+            clock_after(CLOCK_MONOTONIC, LOG_DRAIN_S * SECOND_NS);
         progresses = pthread_cond_clockwait(&q->emptied, &q->mutex,
                                             CLOCK_MONOTONIC, &limit) == 0 ||
                      q->written != written;

@@ -7,7 +7,6 @@
 #include "lib/base/text.h"
 #include "lib/base/time_units.h"
 
-#define S_PER_DAY   INT64_C(86400)
 #define SECONDS_MAX (INT64_MAX / SECOND_NS - 1)
 
 /* Consumes `word` if the text begins with it. */
@@ -96,14 +95,13 @@ static bool read_time(const char *text, int64_t now_ns, enum moment_zone zone,
 /* Reads "1w", "1w2d" or "10 minutes ago". */
 static bool read_period(const char *text, int64_t *ret_ns)
 {
-    static const struct text_unit units[] = {
-        {" second", SECOND_NS},
-        {" minute", 60 * SECOND_NS},
-        {" hour", 3600 * SECOND_NS},
-        {" day", S_PER_DAY * SECOND_NS},
-        {" week", 7 * S_PER_DAY * SECOND_NS},
-        {"w", 7 * S_PER_DAY * SECOND_NS},
-        {NULL, 0}};
+    static const struct text_unit units[] = {{" second", SECOND_NS},
+                                             {" minute", 60 * SECOND_NS},
+                                             {" hour", 3600 * SECOND_NS},
+                                             {" day", DAY_S * SECOND_NS},
+                                             {" week", 7 * DAY_S * SECOND_NS},
+                                             {"w", 7 * DAY_S * SECOND_NS},
+                                             {NULL, 0}};
     int64_t rest_ns;
     *ret_ns = 0;
     if (!text_add_duration(&text, units, ret_ns)) {
@@ -119,7 +117,7 @@ static bool read_period(const char *text, int64_t *ret_ns)
 static bool read_age(const char *text, int64_t *ret_ns)
 {
     if (strcmp(text, "yesterday") == 0) {
-        *ret_ns = S_PER_DAY * SECOND_NS;
+        *ret_ns = DAY_S * SECOND_NS;
         return true;
     }
     (void)skip(&text, "@-");

@@ -9,8 +9,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "lib/base/clock.h"
 #include "lib/base/must.h"
-#include "lib/base/time_units.h"
 
 #define POLL_MS 10
 
@@ -47,11 +47,7 @@ static bool is_asleep(int thread_id)
 
 static bool joins_soon(pthread_t thread)
 {
-    struct timespec until;
-    (void)clock_gettime(CLOCK_MONOTONIC, &until);
-    until.tv_nsec += POLL_MS * (SECOND_NS / 1000);
-    until.tv_sec += until.tv_nsec / SECOND_NS;
-    until.tv_nsec %= SECOND_NS;
+    const struct timespec until = clock_after(CLOCK_MONOTONIC, POLL_MS * MS_NS);
     return pthread_clockjoin_np(thread, NULL, CLOCK_MONOTONIC, &until) == 0;
 }
 

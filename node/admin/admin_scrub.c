@@ -4,9 +4,9 @@
 #include <stdlib.h>
 
 #include "lib/base/must.h"
+#include "lib/base/time_units.h"
 #include "node/admin/upkeep.h"
 
-#define SECOND_NS INT64_C(1000000000)
 /* In each second. A pass over 2 GiB then takes 70 minutes. */
 #define SLICE_BYTES ((uint64_t)512 << 10)
 #define FIRST_NS    (5 * SECOND_NS)  /* after the start */

@@ -2,7 +2,8 @@
 
 #include <stdlib.h>
 
-#define DAY_S INT64_C(86400)
+#include "lib/base/time_units.h"
+
 /* Unix time began on a Thursday. */
 #define SINCE_MONDAY_S (3 * DAY_S)
 

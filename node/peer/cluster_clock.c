@@ -5,9 +5,9 @@
 #include "lib/base/codec.h"
 #include "lib/base/log.h"
 #include "lib/base/must.h"
+#include "lib/base/time_units.h"
 #include "lib/kv/skew.h"
 
-#define SECOND_NS INT64_C(1000000000)
 /* A smaller difference between two clocks is left alone. */
 #define TOLERANCE_NS (KV_COMMIT_SKEW_NS / 4)
 #define WARNING_S    5

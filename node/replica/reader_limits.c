@@ -4,13 +4,13 @@
 
 #include "lib/base/array.h"
 #include "lib/base/must.h"
+#include "lib/base/time_units.h"
 #include "lib/kv/locks.h"
 #include "store/quota/tenants.h"
 
-#define NS_PER_S INT64_C(1000000000)
 /* A lease that is missing from the store still counts against its user's limit
  * for this long, because its grant may be in flight. */
-#define GRANT_NS (10 * NS_PER_S)
+#define GRANT_NS (10 * SECOND_NS)
 /* Recounting a user's lock records takes time, so the rate limit treats it like
  * a write of this size. */
 #define RECOUNT_BYTES 4096
@@ -49,7 +49,7 @@ struct reader {
 
 static int64_t duration_of(uint64_t bytes)
 {
-    return (int64_t)bytes * (NS_PER_S / KV_READER_BYTES_PER_S);
+    return (int64_t)bytes * (SECOND_NS / KV_READER_BYTES_PER_S);
 }
 
 /* Whether a request of this size would exceed the burst. One that is larger

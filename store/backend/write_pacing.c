@@ -14,6 +14,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "lib/base/clock.h"
 #include "lib/base/must.h"
 
 #define WORK_NS      1000000 /* work time between two sleeps */
@@ -34,13 +35,6 @@ static _Thread_local struct {
     const atomic_bool *may_rest; /* NULL outside pace_begin()/pace_end() */
     int64_t since_ns;            /* start of the current work; 0 if not timed */
 } pace;
-
-static int64_t now_ns(void)
-{
-    struct timespec now;
-    must(clock_gettime(CLOCK_MONOTONIC, &now) == 0);
-    return (int64_t)now.tv_sec * 1000000000 + now.tv_nsec;
-}
 
 static const atomic_bool never;
 
@@ -70,15 +64,15 @@ static bool is_urgent(void)
 void pace_rest(void)
 {
     if (!may_sleep() || pace.since_ns == 0) {
-        pace.since_ns = may_sleep() ? now_ns() : 0;
+        pace.since_ns = may_sleep() ? clock_ns(CLOCK_MONOTONIC) : 0;
         return;
     }
-    const int64_t took_ns = now_ns() - pace.since_ns;
+    const int64_t took_ns = clock_ns(CLOCK_MONOTONIC) - pace.since_ns;
     if (took_ns >= WORK_NS) {
         const struct timespec rest = {
             .tv_nsec = 2 * took_ns < SLEEP_NS_MAX ? 2 * took_ns : SLEEP_NS_MAX};
         (void)nanosleep(&rest, NULL);
-        pace.since_ns = now_ns();
+        pace.since_ns = clock_ns(CLOCK_MONOTONIC);
     }
 }
 

@@ -2,11 +2,11 @@
 
 #include <stdio.h>
 #include <sys/inotify.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "cmd/deploy/agent/inspection.h"
 #include "cmd/service/service.h"
+#include "lib/base/clock.h"
 
 #define EVENTS                                                                 \
     (IN_CLOSE_WRITE | IN_ATTRIB | IN_CREATE | IN_DELETE | IN_MOVE |            \
@@ -67,16 +67,9 @@ static bool watch(struct drift *d, const struct installation *i,
     return is_watched;
 }
 
-static int64_t cpu_ns(void)
-{
-    struct timespec t = {0};
-    (void)clock_gettime(CLOCK_THREAD_CPUTIME_ID, &t);
-    return t.tv_sec * SECOND_NS + t.tv_nsec;
-}
-
 void drift_scan(struct drift *d, const struct installation *i)
 {
-    const int64_t began_ns = cpu_ns();
+    const int64_t began_ns = clock_ns(CLOCK_THREAD_CPUTIME_ID);
     const int newest = d->newest_watch;
     struct plan p;
     struct fault why;
@@ -91,7 +84,9 @@ void drift_scan(struct drift *d, const struct installation *i)
     }
     plan_fini(&p);
     const int64_t now_ns = loop_now_ns();
-    const int64_t pause_ns = PAUSE_NS + PAUSE_FACTOR * (cpu_ns() - began_ns);
+    const int64_t pause_ns =
+        PAUSE_NS +
+        PAUSE_FACTOR * (clock_ns(CLOCK_THREAD_CPUTIME_ID) - began_ns);
     d->earliest_ns = now_ns + (pause_ns < WATCHED_NS ? pause_ns : WATCHED_NS);
     /* A file may have changed just before its directory was first watched. */
     d->due_ns = d->earliest_ns + (d->newest_watch != newest ? 0

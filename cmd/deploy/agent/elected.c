@@ -2,10 +2,10 @@
 
 #include <stdio.h>
 #include <sys/stat.h>
-#include <time.h>
 
 #include "admin/deploy/leaders.h"
 #include "cmd/service/service.h"
+#include "lib/base/clock.h"
 #include "lib/base/file.h"
 
 static enum status check(const char *name, int size, int64_t since_ns,
@@ -14,12 +14,10 @@ static enum status check(const char *name, int size, int64_t since_ns,
     char dir[PATH_MAX], path[PATH_MAX];
     scoped_buf why = {0};
     struct stat file;
-    struct timespec now;
     enum status st = ST_OK;
     (void)snprintf(dir, sizeof dir, LEADERS_STATE "%.*s", size, name);
-    (void)clock_gettime(CLOCK_REALTIME, &now);
     if (stat(path_join(dir, LEADERS_ENDED, path), &file) == 0 &&
-        (now.tv_sec - file.st_mtim.tv_sec) * SECOND_NS + now.tv_nsec -
+        clock_ns(CLOCK_REALTIME) - file.st_mtim.tv_sec * SECOND_NS -
                 file.st_mtim.tv_nsec <
             loop_now_ns() - since_ns) {
         st = fault_set(reterr, ST_INVALID,

@@ -10,9 +10,8 @@
 
 #include "lib/base/file.h"
 #include "lib/base/must.h"
+#include "lib/base/time_units.h"
 #include "lib/net/tls/tls_internal.h"
-
-#define DAY_S 86400
 
 static void add_extension(X509 *cert, int what, const char *value)
 {
