@@ -356,10 +356,12 @@ const struct flag server_flags[] = {
          "secure defaults"),
     USED(WORDS, "cors", "*", "",
          "<ORIGINS> Allow cross-origin (CORS) requests from these origins; * "
-         "allows all"),
+         "allows all. With --mount, none is allowed unless you give this flag"),
     USED(WORDS, "host-whitelist", "*", "",
          "<HOSTS> Accept an HTTP request without TLS only if its Host header "
-         "is one of these names; * accepts every name"),
+         "is one of these names; * accepts every name. With --mount, web pages "
+         "and local clients must use an address or a name of this machine "
+         "unless you give this flag"),
     USED(CHOICE, "tls-min-version", "TLS1.2", "TLS1.2 TLS1.3",
          "Set the lowest TLS version allowed"),
     USED(CHOICE, "tls-max-version", "", "TLS1.2 TLS1.3",
