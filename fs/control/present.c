@@ -38,6 +38,10 @@ struct fs_present {
 
     struct buf name; /* the component's full name at revision `followed` */
     int64_t followed;
+    /* What the removals say if the component no longer exists: whether one of a
+     * successor with its name denies the access, and whether they are all
+     * known. */
+    bool is_denied_if_gone, knows_removals;
     struct buf parent;    /* the present name of the previous component */
     struct buf searched;  /* a directory that the user can reach and search */
     struct buf step, end; /* the part of `name` that is being read */
@@ -127,11 +131,37 @@ static void read_next(struct fs_present *p)
     send_read(p, p->now);
 }
 
+/* Writes the parent's present path plus the component's old name. */
+static void put_old_name(const struct fs_present *p, struct buf *ret)
+{
+    set(ret, p->from == 0 ? BYTES_NONE : buf_bytes(&p->parent));
+    buf_append(ret, (struct bytes){p->path.data + p->from, p->to - p->from});
+}
+
+/* An editor moves a file away, deletes it, and gives its name to a new file.
+ * The successor's removal must not open the past either. */
+static void consult_removals(struct fs_present *p,
+                             const struct fs_removals_query *q)
+{
+    const struct fs_removals *all = fs_renames_removals(renames_of(p->fs));
+    const int64_t then = p->then != 0 ? p->then : p->now;
+    scoped_buf old_name = {0};
+    put_old_name(p, &old_name);
+    p->knows_removals = all->forgotten <= then;
+    p->is_denied_if_gone =
+        fs_removals_deny(all, q, buf_bytes(&old_name), then, p->now) ||
+        fs_removals_deny(all, q, (struct bytes){p->path.data, p->to}, then,
+                         p->now);
+}
+
 static void follow(struct fs_present *p)
 {
     struct fs_renames *renames = renames_of(p->fs);
+    const struct fs_removals_query query = {
+        .fs = p->fs, .reader = p->reader, .want = at_last(p) ? p->want : X_OK};
     p->state = FOLLOW;
-    switch (fs_renames_follow(renames, &p->name, &p->followed, p->now)) {
+    switch (
+        fs_renames_follow(renames, &query, &p->name, &p->followed, p->now)) {
     case FS_RENAMES_UNCOLLECTED:
         /* Before collecting renames, check that revision `followed` is not
          * compacted. */
@@ -142,8 +172,12 @@ static void follow(struct fs_present *p)
     case FS_RENAMES_PENDING:
         fs_request_retry_in(&p->request, POLL_NS);
         return;
+    case FS_RENAMES_DENIED:
+        refuse(p);
+        return;
     case FS_RENAMES_FOLLOWED:
         if (fs_renames_sees(renames, buf_bytes(&p->name))) {
+            consult_removals(p, &query);
             read_next(p);
         } else {
             refuse(p);
@@ -174,6 +208,8 @@ static void begin(struct fs_present *p)
     p->to = bytes_starts_with(buf_bytes(&p->path), root) ? root.size : 0;
     set(&p->name, root);
     buf_clear(&p->searched);
+    p->is_denied_if_gone = false;
+    p->knows_removals = true;
     p->state = READ;
     set(&p->step, root);
     send_read(p, p->now);
@@ -187,9 +223,7 @@ static void begin(struct fs_present *p)
  * read (p->step). */
 static bool try_old_name(struct fs_present *p)
 {
-    set(&p->name, p->from == 0 ? BYTES_NONE : buf_bytes(&p->parent));
-    buf_append(&p->name,
-               (struct bytes){p->path.data + p->from, p->to - p->from});
+    put_old_name(p, &p->name);
     return p->name.size > 0 &&
            !bytes_equal(buf_bytes(&p->name), buf_bytes(&p->step));
 }
@@ -207,6 +241,15 @@ static void check_entry(struct fs_present *p, const struct kv_item *item)
             refuse(p);
             return;
         }
+    }
+    if (!is_above && item == NULL && p->is_denied_if_gone) {
+        refuse(p);
+        return;
+    }
+    if (!is_above && !p->knows_removals &&
+        (item == NULL || item->create_revision > p->then)) {
+        p->done(p->arg, ST_COMPACTED, FS_DIRECTORY_DENIED);
+        return;
     }
     if (fs_key_is_marker(buf_bytes(&p->step))) {
         set(&p->searched, buf_bytes(&p->step));

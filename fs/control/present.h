@@ -4,7 +4,8 @@
  * The file and each directory that was above it are traced through renames to
  * their present names (renames.h). The user needs permission for each of them
  * under its present name, and for the directories above that name. If the file
- * or directory was deleted, the check uses the entry that has its name now. */
+ * or directory was deleted, the check uses its last permissions (removals.h),
+ * and the entry that has its name now. */
 #ifndef FS_CONTROL_PRESENT_H
 #define FS_CONTROL_PRESENT_H
 

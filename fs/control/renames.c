@@ -34,6 +34,7 @@ struct fs_renames {
     struct hmap names;
     struct buf targets;
     size_t bytes;
+    struct fs_removals removals;
 
     struct kv_watch watch;
     struct buf end;
@@ -53,17 +54,6 @@ struct fs_renames {
 };
 
 /* --- the table of renames --- */
-
-/* Adds the component at `at` to the hash, and returns the component's end.
- * Hashing incrementally yields the hashes of all ancestors at no extra cost. */
-static size_t hash_component(struct bytes name, size_t at, uint64_t *hash)
-{
-    const uint8_t *slash = memchr(name.data + at, '/', name.size - at);
-    const size_t end =
-        slash == NULL ? name.size : (size_t)(slash - name.data) + 1;
-    *hash = hash_bytes((struct bytes){name.data + at, end - at}, *hash);
-    return end;
-}
 
 static struct old_name *find(const struct fs_renames *r, struct bytes name,
                              uint64_t hash)
@@ -108,7 +98,7 @@ static void add(struct fs_renames *r, struct bytes from, struct bytes to,
     to.size -= is_tree ? along - 1 : 0;
     uint64_t hash = 0;
     for (size_t at = 0; at < from.size;) {
-        at = hash_component(from, at, &hash);
+        at = fs_hash_component(from, at, &hash);
     }
     struct old_name *o = find(r, from, hash);
     if (o == NULL) {
@@ -131,8 +121,10 @@ static void add(struct fs_renames *r, struct bytes from, struct bytes to,
 }
 
 /* Updates `name` and *revision for the first rename after *revision that moved
- * the name or a directory above it. */
-static void follow_one(const struct fs_renames *r, struct buf *name,
+ * the name or a directory above it. Returns false if a removal before that
+ * rename denies the access. */
+static bool follow_one(const struct fs_renames *r,
+                       const struct fs_removals_query *q, struct buf *name,
                        int64_t *revision, int64_t now)
 {
     const struct bytes old = buf_bytes(name);
@@ -140,7 +132,7 @@ static void follow_one(const struct fs_renames *r, struct buf *name,
     size_t replaced = 0;
     uint64_t hash = 0;
     for (size_t at = 0; at < old.size;) {
-        at = hash_component(old, at, &hash);
+        at = fs_hash_component(old, at, &hash);
         const struct old_name *o = find(r, (struct bytes){old.data, at}, hash);
         const struct rename *m = o != NULL ? first_after(o, *revision) : NULL;
         while (m != NULL && !m->is_tree && at < old.size) {
@@ -152,6 +144,11 @@ static void follow_one(const struct fs_renames *r, struct buf *name,
             replaced = at;
         }
     }
+    /* An exchange replaces both names, but removes neither file. */
+    if (fs_removals_deny(&r->removals, q, old, *revision,
+                         replaced > 0 ? next.revision - 1 : now)) {
+        return false;
+    }
     *revision = next.revision;
     if (replaced > 0) {
         struct buf renamed = {.size = 0};
@@ -161,6 +158,7 @@ static void follow_one(const struct fs_renames *r, struct buf *name,
         buf_fini(name);
         *name = renamed;
     }
+    return true;
 }
 
 static void clear(struct fs_renames *r)
@@ -175,6 +173,7 @@ static void clear(struct fs_renames *r)
     buf_fini(&r->targets);
     r->targets = (struct buf){.size = 0};
     r->bytes = 0;
+    fs_removals_clear(&r->removals);
     r->after = r->last = r->polled = r->compared = 0;
 }
 
@@ -200,6 +199,7 @@ static void on_events(struct kv_watch *w, const struct kv_event *events,
         } else if (e->moved_to.size > 0) {
             add(r, e->item.key, e->moved_to, e);
         }
+        fs_removals_add(&r->removals, r->fs, e);
         if (e->item.mod_revision > r->last) {
             r->last = e->item.mod_revision;
         }
@@ -255,6 +255,7 @@ enum status fs_renames_collect(struct fs_renames *r, int64_t then, int64_t now)
                             : (struct kv_keys){buf_bytes(&r->fs->prefix),
                                                buf_bytes(&r->end)},
         .start_revision = r->after + 1,
+        .prev_kv = true,
         .no_values = true,
         .on_events = on_events,
         .on_end = on_end};
@@ -336,8 +337,10 @@ static bool has_reached(struct fs_renames *r, int64_t now)
 
 /* --- the interface --- */
 
-enum fs_renames_state fs_renames_follow(struct fs_renames *r, struct buf *name,
-                                        int64_t *revision, int64_t now)
+enum fs_renames_state fs_renames_follow(struct fs_renames *r,
+                                        const struct fs_removals_query *q,
+                                        struct buf *name, int64_t *revision,
+                                        int64_t now)
 {
     if (*revision >= now || r->fs->plain) { /* stock etcd has no renames */
         return FS_RENAMES_FOLLOWED;
@@ -352,9 +355,16 @@ enum fs_renames_state fs_renames_follow(struct fs_renames *r, struct buf *name,
         if (work > STEP_BYTES_MAX) {
             return FS_RENAMES_PENDING;
         }
-        follow_one(r, name, revision, now);
+        if (!follow_one(r, q, name, revision, now)) {
+            return FS_RENAMES_DENIED;
+        }
     }
     return FS_RENAMES_FOLLOWED;
+}
+
+const struct fs_removals *fs_renames_removals(const struct fs_renames *r)
+{
+    return &r->removals;
 }
 
 bool fs_renames_sees(const struct fs_renames *r, struct bytes name)

@@ -2,11 +2,12 @@
  * one.
  *
  * The store has no index from an inode to its name, so the mount collects the
- * renames with one watch, which starts on first use. A directory's name ends in
- * '/'. */
+ * renames with one watch, which starts on first use. That watch also collects
+ * the removals (removals.h). A directory's name ends in '/'. */
 #ifndef FS_CONTROL_RENAMES_H
 #define FS_CONTROL_RENAMES_H
 
+#include "fs/control/removals.h"
 #include "fs/core/internal.h"
 
 struct fs_renames;
@@ -25,13 +26,18 @@ enum status fs_renames_collect(struct fs_renames *r, int64_t then,
 enum fs_renames_state {
     FS_RENAMES_UNCOLLECTED, /* call fs_renames_collect() */
     FS_RENAMES_PENDING,     /* call again a little later */
+    FS_RENAMES_DENIED,      /* by the permissions at a removal */
     FS_RENAMES_FOLLOWED
 };
 /* Applies the renames between *revision and `now` to `name`, and advances
  * *revision. One call does a bounded amount of work. `now` must be a revision
  * from a response of fs->kv. */
-enum fs_renames_state fs_renames_follow(struct fs_renames *r, struct buf *name,
-                                        int64_t *revision, int64_t now);
+enum fs_renames_state fs_renames_follow(struct fs_renames *r,
+                                        const struct fs_removals_query *q,
+                                        struct buf *name, int64_t *revision,
+                                        int64_t now);
+/* They cover the same revisions as the renames, until the event loop runs. */
+const struct fs_removals *fs_renames_removals(const struct fs_renames *r);
 
 /* Whether the watch receives renames of `name`. The mount cannot follow a file
  * that has left its prefix, or whose new name the server hides. */

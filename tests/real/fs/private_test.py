@@ -5,6 +5,7 @@ What another user may read is compared with what the tree itself gave that user 
 
 import contextlib
 import fcntl
+import http.client
 import json
 import os
 import subprocess
@@ -133,9 +134,17 @@ CLOSE = ["chmod 700 d", "chmod 700 d/sub", "chmod 600 d/sub/f", "chmod 750 .", "
          "mv d/sub/f closed/", "mv d/sub/f g; mv g h; chmod 600 h; touch d/sub/f", "mv d/sub/f g; chmod 700 d",
          "mv d other/; mv other o; chmod 700 o", "rm d/sub/f; mv d e; chmod 700 e", "swap d other; chmod 700 other",
          "touch closed/f; swap d/sub/f closed/f", "mv d/sub/f g; (umask 077; echo new >d/sub/f); rm g",
-         "echo new >g; chmod 600 g; mv g d/sub/f"]
+         "echo new >g; chmod 600 g; mv g d/sub/f",
+         "chmod 600 d/sub/f; rm d/sub/f", "chmod 700 d; rm -r d", "rm d/sub/f; chmod 700 d/sub; rm -r d",
+         "chmod 600 d/sub/f; rm d/sub/f; echo new >d/sub/f", "chmod 600 d/sub/f; echo new >g; mv g d/sub/f",
+         "mv d/sub/f closed/; rm -r closed", "chmod 600 d/sub/f; rm d/sub/f; mv d e",
+         "chmod 600 d/sub/f; rm d/sub/f; touch d/sub/f; mv d/sub/f g",
+         "mv d/sub/f g; echo new >d/sub/f; rm g; chmod 600 d/sub/f; rm d/sub/f; mv d e"]
 STAY_OPEN = [":", "chmod 700 d; chmod 711 d", "mv d e", "rm -r d", "mv d e; mkdir -m 700 d", "swap d closed",
-             "mv d closed/; mv closed/d e", "chmod 700 d; chown 65534 d", "chmod 640 d/sub/f; chown :1500 d/sub/f"]
+             "mv d closed/; mv closed/d e", "chmod 700 d; chown 65534 d", "chmod 640 d/sub/f; chown :1500 d/sub/f",
+             "chmod 600 d/sub/f; chown 65534 d/sub/f; rm -r d", "touch g; chmod 600 g; mv d/sub/f g",
+             "mv d/sub/f g; touch d/sub/f; chmod 600 d/sub/f; rm d/sub/f",
+             "touch g; chmod 600 d/sub/f; swap d/sub/f g; chmod 644 g"]
 SWAP = """swap() { %s -c 'import ctypes, os, sys
 sys.exit(ctypes.CDLL(None).renameat2(-100, os.fsencode(sys.argv[1]), -100, os.fsencode(sys.argv[2]), 2))' "$@"; }
 """ % sys.executable
@@ -156,6 +165,14 @@ def making_a_directory_or_a_file_private_closes_its_past(base):
                 expect(got.endswith("Permission denied\n") if change in CLOSE else got == "secret",
                        "after %s, on %s: %s" % (change, root, got))
                 expect_equal(shell(read, root), "secret", "root's")
+
+
+@test(limit=60)
+def the_log_withholds_the_values_of_a_removed_private_file(base):
+    with served(base) as (_, roots):
+        shell("printf secret >f; chmod 600 f; rm f; printf end >f", roots[0])
+        for root in roots:
+            expect_equal([value for _, value in log_of(root, "f") if value], ["end"], root)
 
 
 @test(limit=60)
@@ -278,6 +295,28 @@ def leases_and_locks_name_only_what_the_user_can_list(base):
                              ["/" + name for name in wanted], "keys on " + root)
                 locks = shell("cat .keelfs/locks", root, **who)
                 expect_equal(sorted({line.split()[-1] for line in locks.splitlines()}), wanted, "locks on " + root)
+
+
+def answer_to(server, method, **fields):
+    """The status of a request for a key, and the origins that may read the response."""
+    with contextlib.closing(http.client.HTTPConnection(server.endpoint.split("//")[-1], timeout=30)) as connection:
+        connection.request(method, "/v3/kv/range", '{"key":"Lw=="}', {"Content-Type": "application/json", **fields})
+        response = connection.getresponse()
+        return response.status, response.getheader("access-control-allow-origin")
+
+
+@test(limit=60)
+def a_member_with_a_mount_answers_no_foreign_page(base):
+    site = "http://site.example"
+    with served(base) as (server, _):
+        expect_equal(answer_to(server, "OPTIONS", Origin=site), (200, None), "a preflight request")
+        expect_equal(answer_to(server, "POST", Host="site.example", Origin=site), (421, None), "DNS rebinding")
+        for host in ("localhost:1", "127.0.0.1", "[::1]:1", "10.0.0.1:1", os.uname().nodename):
+            expect_equal(answer_to(server, "POST", Host=host, Origin="http://" + host), (200, None), host)
+        server.stop()
+        server.arguments += ["--cors", site, "--host-whitelist", "site.example"]
+        server.start()
+        expect_equal(answer_to(server, "POST", Host="site.example", Origin=site), (200, site), "with the flags")
 
 
 def revert(server, revision, *words):
