@@ -136,6 +136,7 @@ bool trial_parse(struct bytes text, struct trial *ret)
     ret->witnesses = record_field(text, "witnesses");
     ret->ports = record_field(text, "ports");
     ret->replaces_keys = has_flag(text, "replace-keys");
+    ret->opens_private = has_flag(text, "open-private");
     return record_id(record_field(text, "attempt"), ret->attempt,
                      sizeof ret->attempt) &&
            record_id(record_field(text, "release"), ret->release,
@@ -155,6 +156,7 @@ void trial_write(const struct trial *t, struct buf *to)
         buf_append(to, t->ports);
     }
     buf_puts(to, t->replaces_keys ? "\nreplace-keys: yes\n" : "\n");
+    buf_puts(to, t->opens_private ? "open-private: yes\n" : "");
 }
 
 void report_parse(struct bytes text, struct report *ret)

@@ -35,6 +35,7 @@ struct trial {
     /* The machines in `witnesses` test the `ports` in this step; likewise. */
     struct bytes witnesses, ports;
     bool replaces_keys; /* the flag --replace-keys */
+    bool opens_private; /* the flag --open-private */
 };
 
 enum report_state {

@@ -28,8 +28,9 @@ struct release_file {
     gid_t gid;
     mode_t special_bits; /* setuid, setgid and sticky */
     struct file_labels labels;
-    /* Set by plan_localize(): it gets another owner than in the source. */
-    bool is_reowned;
+    /* Set by plan_localize(): it gets another owner than in the source, and
+     * that owner could not read it so far. */
+    bool is_reowned, has_new_reader;
 };
 
 /* A zeroed struct is an empty release. */

@@ -143,10 +143,10 @@ static enum status classify(struct agent *a, struct fault *reterr)
     struct service *c = &a->contact.service;
     const char *const releases[] = {a->job.release, i->linked};
     int64_t uploaded[] = {INT64_MAX, 0};
+    bool was_stable = false;
     scoped_arena arena = {0};
     enum status st = ST_OK;
-    for (size_t n = 0; n < 2 && st == ST_OK && a->settings.installs_files;
-         n++) {
+    for (size_t n = 0; n < 2 && st == ST_OK; n++) {
         const struct kv_range_spec spec = {
             .keys.key = service_key(c, &arena, "releases/", releases[n]),
             .keys_only = true};
@@ -154,14 +154,36 @@ static enum status classify(struct agent *a, struct fault *reterr)
         st = service_read(c, spec, &arena, &r, reterr);
         if (st == ST_OK && r.count > 0) {
             uploaded[n] = r.items[0].create_revision;
+            was_stable |= n == 0 && r.items[0].version > 1;
         }
     }
     if (st != ST_OK) {
         agent_wait(a, loop_now_ns() + SECOND_NS);
         return ST_CANCELED; /* the job will be retried */
     }
-    i->next_is_older = uploaded[0] <= uploaded[1];
+    i->next_is_older = a->settings.installs_files && uploaded[0] <= uploaded[1];
+    a->job.goes_back = was_stable && uploaded[0] < uploaded[1];
     return inspection_reshape(i, a->job.release, reterr);
+}
+
+/* Only a trial can ask the deployer to allow more readers, so a machine that
+ * follows the stable release accepts its modes. */
+static enum status check_secrets(const struct agent *a, const struct plan *plan,
+                                 struct fault *reterr)
+{
+    const bool is_trial = a->job.cause == FOR_TRIAL;
+    enum status st = ST_OK;
+    if (a->job.goes_back) {
+        return ST_OK;
+    }
+    if (!a->settings.installs_files && !replaces_keys(a) &&
+        (is_trial || !equal(a->job.release, a->installation.linked))) {
+        st = plan_check_own_files(plan, reterr);
+    }
+    if (st == ST_OK && is_trial && !a->contact.orders.trial.opens_private) {
+        st = plan_check_readers(plan, reterr);
+    }
+    return st;
 }
 
 /* Finds out what the release changes, and returns the path of its files for
@@ -176,10 +198,12 @@ static enum status prepare(struct agent *a, char ret[PATH_MAX],
         plan_describe(&plan, a->findings.plan, sizeof a->findings.plan);
     }
     if (st == ST_OK && !a->settings.installs_files) {
-        st = unpack(a, &plan, reterr);
+        st = check_secrets(a, &plan, reterr);
+        st = st == ST_OK ? unpack(a, &plan, reterr) : st;
         (void)installation_path(i, a->job.release, ret);
     } else if (st == ST_OK) {
         st = plan_check(&plan, replaces_keys(a), reterr);
+        st = st == ST_OK ? check_secrets(a, &plan, reterr) : st;
         st = st == ST_OK ? switchover_verify(i, &plan, reterr) : st;
         if (st == ST_OK && a->settings.check[0] != '\0') {
             st = switchover_preview(i, &plan, ret, reterr);

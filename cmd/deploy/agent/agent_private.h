@@ -34,6 +34,8 @@ struct job {
     /* The number of the latest deployment step during which the machine passed
      * its health check and could connect to the cluster. */
     uint64_t step;
+    /* The release has been stable, and is older than the installed one. */
+    bool goes_back;
 };
 
 struct agent {

@@ -32,6 +32,13 @@ void plan_describe_drift(const struct plan *p, char *ret, size_t size);
  * would destroy a private key that no release has installed. */
 enum status plan_check(const struct plan *p, bool replaces_keys,
                        struct fault *reterr) MUST_USE;
+/* For `install: link`. Fails if the release would remove a private file, or
+ * replace a private key, that no release has installed. */
+enum status plan_check_own_files(const struct plan *p,
+                                 struct fault *reterr) MUST_USE;
+/* Fails if the release would let more users read a private file. */
+enum status plan_check_readers(const struct plan *p,
+                               struct fault *reterr) MUST_USE;
 
 /* Call release_fini() on *ret even after a failure of these three. */
 /* Returns the files that are removed, or are replaced although no release has

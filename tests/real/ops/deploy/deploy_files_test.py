@@ -102,6 +102,60 @@ def a_private_key_is_replaced_only_on_request(base):
         expect_equal((a.directory / "tls").read_text(), KEY % "second")
 
 
+@test(limit=120)
+def a_private_file_is_opened_only_on_request(base):
+    with Site(base) as s:
+        agents = s.start("a", install="files") + s.start("b")
+
+        def source(name, file_mode, directory_mode):
+            top = write(s.source(name), {"db": name, "sub/f": name})
+            (top / "db").chmod(file_mode)
+            (top / "sub").chmod(directory_mode)
+            return top
+
+        def modes():
+            return {tuple((a.directory / name).stat().st_mode & 0o777 for name in ("db", "sub")) for a in agents}
+        first = source("one", 0o644, 0o755)
+        s.launch(first, "--all-at-once").ends(0)
+        s.launch(source("two", 0o600, 0o700), "--all-at-once").ends(0)
+        checkout = source("three", 0o644, 0o700)
+        s.launch(checkout).ends(1, "would let more users read 'db'", "the mode 600", "--open-private")
+        s.launch(source("four", 0o600, 0o755)).ends(1, "would let more users read 'sub'")
+        expect_equal(modes(), {(0o600, 0o700)})
+        s.launch(checkout, "--open-private", "--all-at-once").ends(0)
+        expect_equal(modes(), {(0o644, 0o700)})
+        s.launch(first, "--all-at-once").ends(0)
+        expect_equal(modes(), {(0o644, 0o755)}, "after going back")
+
+
+@test(limit=60)
+def a_new_private_file_goes_to_no_other_account(base):
+    rig.need_root("changing owners")
+    with Site(base) as s:
+        a, = s.start("a", install="files")
+        os.chown(a.directory, pwd.getpwnam("daemon").pw_uid, 0)
+        source = write(s.source("one"), {"db": "hidden"})
+        (source / "db").chmod(0o600)
+        s.launch(source).ends(1, "'db' would go to daemon:root")
+        s.launch(source, "--dry-run", "--open-private").ends(0)
+        s.launch(source, "--owner", "source").ends(0)
+        expect_equal((a.directory / "db").stat().st_uid, 0)
+
+
+@test(limit=90)
+def a_link_removes_no_private_file_of_the_machines_own(base):
+    with Site(base) as s:
+        a, = s.start("a")
+        source = s.source("one")
+        for name, mode in (("own", 0o600), ("closed", 0o700)):
+            path = write(a.directory, {"own" if name == "own" else "closed/f": "mine"}) / name
+            path.chmod(mode)
+            s.launch(source).ends(1, "would remove '" + name, "--replace-keys")
+            expect(path.exists(), name + " is gone")
+        s.launch(source, "--replace-keys").ends(0)
+        expect_equal(tree(a.directory), tree(source))
+
+
 @test(limit=60)
 def owners_stay_unless_the_deployer_chooses_them(base):
     rig.need_root("changing owners")
@@ -149,7 +203,7 @@ def a_file_that_becomes_public_is_named(base):
         (a.directory / "password").chmod(0o640)
         source = write(s.source("one"), {"password": "hidden"})
         (source / "password").chmod(0o644)  # as git checks it out
-        s.launch(source, "--dry-run").ends(0, "a: lets all users read password; replaces password, version\n")
+        s.launch(source, "--dry-run", "--open-private").ends(0, "a: lets all users read password; replaces password, version\n")
 
 
 @test(limit=60)

@@ -30,7 +30,7 @@ def going_back_restores_the_originals(base):
         one = s.deploy("one")
         before = tree(a.directory)
         two = write(s.source("two", "new", "link"), {"d/hba": "2", "same": "package", "empty/f": ""})
-        s.launch(two).ends(0)
+        s.launch(two, "--open-private").ends(0)
         late.start()
         s.reports(late, "confirmed: " + s.get("stable"))
         expect_equal(shell("find . -perm /6000", a.directory), "", "a release's file with the original's bits")
@@ -41,7 +41,7 @@ def going_back_restores_the_originals(base):
             expect_equal(shell("readlink link; stat -c %a d/hba", agent.directory), "same\n6700\n")
 
         before = tree(write(a.directory, {"d/hba": "upgraded"}))
-        s.launch(two).ends(0)
+        s.launch(two, "--open-private").ends(0)
         s.launch(s.source("failing", "fail-reload")).ends(1)
         dropped = s.deploy("dropped")
         expect(("hba", "3") in saved(a), "there is no copy of the dropped file")

@@ -143,7 +143,7 @@ def deploying_the_same_release_again_replaces_local_changes(base):
         for change in (lambda: (b.directory / "extra").touch(), (b.directory / "version").unlink,
                        lambda: (b.directory / "version").chmod(0o600), b.directory.unlink):
             change()
-            s.launch("--release", one).ends(0)
+            s.launch("--release", one, "--open-private").ends(0)
             expect_equal([(f.name, f.stat().st_mode) for f in b.directory.iterdir()],
                          [("version", (s.source("one") / "version").stat().st_mode)])
 
