@@ -4,6 +4,7 @@
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "cmd/ctl/message.h"
@@ -126,4 +127,15 @@ bool result_end(bool has_succeeded)
     }
     result_print();
     return ferror(result.out) == 0;
+}
+
+void result_keep_private(void)
+{
+    const int fd = result.out != NULL ? fileno(result.out) : STDOUT_FILENO;
+    struct stat s;
+    /* The mode of another user's file is that user's choice. */
+    if (fstat(fd, &s) == 0 && S_ISREG(s.st_mode) &&
+        (s.st_mode & S_IROTH) != 0) {
+        (void)fchmod(fd, s.st_mode & S_IRWXU);
+    }
 }

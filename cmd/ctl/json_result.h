@@ -32,4 +32,8 @@ void result_close(void);
  * this. */
 void result_print(void);
 
+/* Precedes the output of a secret, in any format. If the output goes to a file
+ * that all users can read, restricts that file to its owner. */
+void result_keep_private(void);
+
 #endif

@@ -64,6 +64,7 @@ struct pki_recovery_key recovery_key_install(const struct machine *m)
 
 void recovery_key_print(const struct pki_recovery_key *key)
 {
+    result_keep_private();
     result_text("recovery_key", key->text);
     (void)printf("\n" ADVICE "  %s\n\n",
                  result_is_wanted()
@@ -93,6 +94,7 @@ int ctl_recovery_key_create(const struct args *a)
     const bool had_key =
         !fields_has(admin_request("recovery-key", &request), "key", "");
     (void)fputs(ADVICE, stderr);
+    result_keep_private();
     result_text("recovery_key", key.text);
     if (result_is_wanted() ? !result_end(true)
                            : puts(key.text) < 0 || fflush(stdout) != 0) {

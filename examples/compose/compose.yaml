@@ -1,6 +1,6 @@
 # Three members with TLS and authentication; see docs/guides/CONTAINERS.md.
 #
-#   echo KEELFS_SETUP_SECRET=$(openssl rand -hex 16) >.env
+#   (umask 077; echo KEELFS_SETUP_SECRET=$(openssl rand -hex 16) >.env)
 #   docker compose up -d
 #   docker compose exec n1 keelfs status
 

@@ -116,12 +116,19 @@ def tokens_and_renewals_say_what_they_grant(_):
     n1, = joined.machines("n1")
     n1.init()
     for flags, access in (("", "all keys"), ("--mount-only --read-only", "nothing"),
-                          ("--agent=web", "only its own reports for web"), ("--agent=web --mount-only", "all keys"),
+                          ("--agent=web", "only its own reports for web"),
                           ("--agent=web --mount-only --prefix=/a/ --prefix=/", "all keys"),
                           ("--mount-only --prefix=/a/ --prefix=/b/", "the keys below /a/,/b/")):
         said = errors_of(n1, "token", "create", *flags.split())
         contains(said, "may write %s.\n" % access)
         expect_equal("warning" in said.lower(), "--agent=web --mount-only" in flags, said)
+    contains(n1.run("token", "create", "--agent=web", "--mount-only", status=128), "add --prefix or --read-only")
+    for form in ("simple", "json"):
+        with open(n1.root + "/recovery.key", "w") as output:
+            os.fchmod(output.fileno(), 0o644)
+            subprocess.run([n1.binary, "recovery-key", "create", "--replace", "-w", form], env=n1.environment,
+                           stdout=output, stderr=subprocess.DEVNULL, check=True)
+            expect_equal(os.fstat(output.fileno()).st_mode & 0o777, 0o600, "the mode of a redirected key")
     issue = ("cert", "issue", "ci", n1.root + "/ci")
     expect_equal(errors_of(n1, *issue, "--deploy=web", "--lifetime=90m"), "")
     n1.write("ci/endpoints", "https://proxy.invalid:2379\n")
