@@ -53,13 +53,13 @@ class Deploying(Trials):
         self.wanted = self.highest = self.highest + 1
         self.in_draft("%sedit %d" % (before, self.wanted))
 
-    def deploy(self):
-        status, output = self.first.attempt("keelfs deploy $name %s --wait 2s" % DRAFT)
+    def deploy(self, flags=""):
+        status, output = self.first.attempt("keelfs deploy $name %s --wait 2s %s" % (DRAFT, flags))
         self.fleet.log("deploy ends with status %d:\n%s" % (status, output))
         return status, output
 
-    def deploy_well(self, name):
-        status, output = self.deploy()
+    def deploy_well(self, name, flags=""):
+        status, output = self.deploy(flags)
         self.judge(name, status == 0 and self.arrives(), "the release is refused" * (status != 0))
         return output
 
@@ -73,7 +73,7 @@ class Deploying(Trials):
 
     def add_secrets(self):
         self.edit_draft(SECRETS)
-        lines = self.deploy_well("edit").partition("running on")[0].splitlines()
+        lines = self.deploy_well("edit", "--open-private").partition("running on")[0].splitlines()
         for m in self.fleet.machines:
             named = "".join(line for line in lines if m.name in line.partition(":")[0].split() and "--owner source" in line)
             for user in "root", "nobody":
