@@ -1,6 +1,8 @@
 // Keys and values are byte strings: one character from 0 to 255 per byte, so they sort in byte order.
 
 export const INTERNAL = "\0keelfs/"; // the prefix of the mounts' internal keys
+// True for the private directory in which a share prepares and discards files, and for the keys in it.
+export const isInStage = key => /\.#keelfs-stage-[^/]*\//.test(key);
 export const encode = btoa;
 export const decode = text => atob(text || "");
 

@@ -1,6 +1,6 @@
 // Groups the events of live.js into changesets, and describes them.  The rules and names are those of
 // cmd/history/changeset.c and changeset_text.c.
-import { INTERNAL } from "./bytes.js";
+import { INTERNAL, isInStage } from "./bytes.js";
 import { CALL, GID, UID, XATTRS, fieldsOf, fileOf, hasSameAttributes } from "./file.js";
 
 export const PAUSE = 1e9; // ns
@@ -12,7 +12,9 @@ const EDITORS_FILE = /(^|\/)(\.[^/]*\.sw([g-px]|px)|\.#[^/]*|#[^/]*#)$/;
 
 export const hasBursts = event => / program=(?!keelfs( |$))/.test(event.author);
 export const isDeletion = event => event.what === "deleted";
-export const creates = event => event.version === 1;
+export const creates = event => event.version === 1 && !event.replaces;
+// True if a rename brought a file, and the event alone does not show whether the name was free.
+const mayReplace = event => creates(event) && !!(event.otherName || event.isStaged) && !event.key.endsWith("/");
 // For an undo, the number of the change that it took back, or the two ends of a range.
 export const undoneNumbers = set => set.last.author.match(/ program=keelfs-undo-(\d+(\.\.\d+)?)( |$)/)?.[1].split("..").map(Number);
 // For a revert in batches, the revision at which it began.  Otherwise 0.
@@ -20,20 +22,46 @@ export const revertStart = ({ author }) => Number(author.match(/ program=keelfs-
 // A client stays the same writer when it turns to another member.
 export const writerOf = ({ author = "" }) => (author.includes(" address=") ? author.replace(/^member=\S* /, "") : author);
 // The bits are FS_RAISES_NOTHING and FS_RAISES_CLOSE_WRITE of lib/kv/attr_record.h.
-const leavesOpen = event => !event.otherName && (fieldsOf(event).find(one => one.tag === CALL)?.number >> 1 & 24) === 16;
+const leavesOpen = event => !event.otherName && !event.isStaged && (fieldsOf(event).find(one => one.tag === CALL)?.number >> 1 & 24) === 16;
 
 function continuesBurst(last, event) {
   const { previous } = event;
   const isSaving = previous?.burst === last.burst && leavesOpen(previous) && !EDITORS_FILE.test(event.key) &&
     (previous.size === 0 || !leavesOpen(event));
   const pause = event.time - last.time;
-  return event.revision === last.revision || last.burst.isRevert || (hasBursts(event) && pause > -PAUSE && pause < (isSaving ? STALL : PAUSE));
+  const isPublishing = last.burst.openStages > 0;
+  const mayContinue = hasBursts(event) || isPublishing || (last.isStaged && event.isStaged);
+  return event.revision === last.revision || last.burst.isRevert ||
+    (mayContinue && pause > -PAUSE && pause < (isSaving || isPublishing ? STALL : PAUSE));
 }
 
 function beginBurst(first, horizon) {
   const start = revertStart(first);
   const mayBeginEarlier = !!horizon && (start ? start + 1 < horizon.revision : first.time - horizon.time < PAUSE);
-  return { first, isRevert: start > 0, isCut: hasBursts(first) && mayBeginEarlier };
+  return { first, isRevert: start > 0, isCut: hasBursts(first) && mayBeginEarlier, openStages: 0 };
+}
+
+// `other` is the last event of the rename's other name.
+function linkRename(event, other) {
+  if (other?.revision === event.revision && other.otherName === event.key) {
+    [event.partner, other.partner] = [other, event];
+  }
+  if (event.partner && !isDeletion(event) && !isDeletion(other)) {
+    event.replaces = other.replaces = true;
+  } else if (mayReplace(event)) {
+    event.replaces = event.previous && !event.mayFollowGap ? !isDeletion(event.previous) : !!event.source.before;
+  }
+}
+
+function noteDirectory(burst, event) {
+  if (event.isAlong || !isInStage(event.key)) {
+    burst.removesDirectory ||= isDeletion(event);
+  } else if (creates(event)) {
+    burst.isPublication = true;
+    burst.openStages++;
+  } else if (isDeletion(event) && burst.openStages > 0) {
+    burst.openStages--;
+  }
 }
 
 // Marks the events of files that a burst created, and had removed by its end.  `event` is the last one of its key.
@@ -51,15 +79,16 @@ function markTemporary(event) {
 
 function isLeftOut(event) {
   const { lease } = isDeletion(event) ? event.previous ?? event : event;
-  const isCarried = event.otherName || (isDeletion(event) && event.burst.removesDirectory);
-  return event.isTemporary || (!event.isAlong && (lease !== "0" || (!isCarried && EDITORS_FILE.test(event.key))));
+  const isCarried = event.otherName || event.isStaged || (isDeletion(event) && event.burst.removesDirectory);
+  return event.isTemporary || (!event.isAlong && (lease !== "0" || isInStage(event.key) || (!isCarried && EDITORS_FILE.test(event.key))));
 }
 
 function mayJoin(set, event, interruption = 0) {
   const { previous } = event;
   const file = set.files.get(event.key);
   return !(previous && previous.burst !== event.burst && previous.revision >= set.first.revision) &&
-    (event.burst.isRevert || (file ? file.progress !== "saved" || event.what === "attributes" : interruption <= set.last.revision));
+    (event.burst.isRevert || (file ? file.progress !== "saved" || event.what === "attributes"
+      : event.burst.isPublication || interruption <= set.last.revision));
 }
 
 function addEvent(set, event) {
@@ -68,7 +97,7 @@ function addEvent(set, event) {
   event.set = set;
   set.events.push(event);
   set.last = file.last = event;
-  if (!isDeletion(event) && event.what !== "attributes" && !(creates(event) && event.size === 0 && !event.otherName)) {
+  if (!isDeletion(event) && event.what !== "attributes" && !(creates(event) && event.size === 0 && !event.otherName && !event.isStaged)) {
     file.progress = "written";
   }
   if (file.progress === "written" && !leavesOpen(event)) {
@@ -79,15 +108,19 @@ function addEvent(set, event) {
 // Returns the changesets { first, last, events, files, isCut }, oldest first.  The key `named` is never left out.
 // `horizon` is an event that follows all missing ones, if any are missing.
 export function fold(sources, named, horizon) {
-  const events = sources.map(source => ({ ...source, source }));
+  const events = sources.map(source => ({ ...source, source,
+    ...(!source.isAlong && isInStage(source.otherName) ? { otherName: "", isStaged: true } : {}) }));
   const [byKey, byAuthor, revisions, interruptions] = [new Map(), new Map(), new Map(), new Map()];
   const sets = [];
   for (const event of events) {
     const author = revertStart(event) ? writerOf(event) : event.author;
     const last = byAuthor.get(author);
     event.previous = byKey.get(event.key);
+    linkRename(event, byKey.get(event.otherName));
     event.burst = last && continuesBurst(last, event) ? last.burst : beginBurst(event, horizon);
-    event.burst.removesDirectory ||= isDeletion(event) && event.key.endsWith("/");
+    if (event.key.endsWith("/")) {
+      noteDirectory(event.burst, event);
+    }
     byKey.set(event.key, event);
     byAuthor.set(author, event);
   }
@@ -114,6 +147,9 @@ export function fold(sources, named, horizon) {
 // The version that a changeset replaced: null if there was none, and undefined until `source.before` has been read.
 export const versionBefore = ({ first }) => (creates(first) ? null : (!first.mayFollowGap && first.previous) || first.source.before);
 
+// True if only `source.before` can tell a new name from an exchange.
+export const mayHideExchange = ({ first }) => mayReplace(first) && !first.isAlong && !first.partner && (!first.previous || first.mayFollowGap);
+
 // The files on which the changeset had a net effect, in key order.
 export const netFiles = (set, named) => [...set.files.values()].filter(file => {
   const [old, now] = [versionBefore(file), file.last];
@@ -127,7 +163,8 @@ function itemOf({ key, first, last, progress }, keys) {
     return { key, verb: "renamed", target: first.otherName }; // and another file was renamed into its place
   }
   if (isDeletion(last)) {
-    return last.otherName && !last.otherName.startsWith(INTERNAL) ? { key, verb: "renamed", target: last.otherName } : { key, verb: "deleted" };
+    const isRenamed = last.otherName && !last.otherName.startsWith(INTERNAL) && !last.partner?.isTemporary;
+    return isRenamed ? { key, verb: "renamed", target: last.otherName } : { key, verb: "deleted" };
   }
   const keepsValue = progress === "unwritten" && last.created < first.revision;
   return { key, verb: creates(first) ? "created" : keepsValue ? ATTRIBUTES_VERB : "changed" };

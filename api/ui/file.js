@@ -44,20 +44,27 @@ export const recordOf = fields => (fields.length > 0 ? FORMAT + fields.map(one =
 
 const varintOf = n => (n < 128 ? String.fromCharCode(n) : String.fromCharCode(n & 127 | 128) + varintOf(n >>> 7));
 
-// The encoded extended attributes (lib/kv/xattr_codec.h), as [those of a share's trial, the others].
-function splitXattrs(fields) {
+// { name, value, encoded } for each extended attribute (lib/kv/xattr_codec.h).
+function xattrsIn(fields) {
   const bytes = fields.find(one => one.tag === XATTRS)?.bytes ?? "";
-  const parts = ["", ""];
+  const xattrs = [];
   for (let at = varint(bytes, 1)[1]; at < bytes.length;) {
     const [nameSize, name] = varint(bytes, at);
     const [size, value] = varint(bytes, name + nameSize);
     const end = value + Math.max(0, size - 1);
-    parts[bytes.slice(name, name + nameSize).startsWith(TRIAL) ? 0 : 1] += bytes.slice(at, end);
+    xattrs.push({ name: bytes.slice(name, name + nameSize), value: bytes.slice(value, end), encoded: bytes.slice(at, end) });
     at = end;
   }
-  return parts;
+  return xattrs;
 }
 
+// The encoded extended attributes, as [those of a share's trial, the others].
+const splitXattrs = fields => [true, false].map(isTrial =>
+  xattrsIn(fields).filter(({ name }) => name.startsWith(TRIAL) === isTrial).map(one => one.encoded).join(""));
+
+// [name, value] for each attribute of a share's trial, without the names' common beginning.
+export const trialRecords = item => xattrsIn(fieldsOf(item)).filter(({ name }) => name.startsWith(TRIAL))
+  .map(({ name, value }) => [name.slice(TRIAL.length), value]);
 export const trialOf = item => splitXattrs(fieldsOf(item))[0];
 
 // Replaces the trial attributes among the fields with those of the item, which may be null.

@@ -1,6 +1,6 @@
 // Reads what has changed in a range of keys since a time or a revision, and who changed it.
 import { scan, stream, valueAt } from "./api.js";
-import { INTERNAL, decode, encode } from "./bytes.js";
+import { INTERNAL, decode, encode, isInStage } from "./bytes.js";
 import { timeText } from "./dom.js";
 import { hasSameRecord } from "./restore.js";
 import { checkStatus } from "./status.js";
@@ -96,7 +96,8 @@ export async function* differences(from, end, before, after) {
     const way = old.done ? 1 : now.done || old.value.key < now.value.key ? -1 : old.value.key > now.value.key ? 1 : 0;
     const { key } = (way > 0 ? now : old).value;
     const isTrial = way !== 0 && isOnlyForTrial((way > 0 ? now : old).value) && await directoryExists(key, way > 0 ? before : after);
-    if (!key.startsWith(INTERNAL) && !isTrial && (way !== 0 || !await isSame(old.value, now.value, before, after))) {
+    const isHidden = key.startsWith(INTERNAL) || (isInStage(key) && !isInStage(from));
+    if (!isHidden && !isTrial && (way !== 0 || !await isSame(old.value, now.value, before, after))) {
       yield { key, old: way > 0 ? undefined : old.value, now: way < 0 ? undefined : now.value };
     }
     old = way <= 0 ? await sides[0].next() : old;

@@ -58,7 +58,8 @@ export function hasSameRecord(old, now) {
 // Uses the current inode number, or a new one, because the old number may now belong to a renamed file.
 function putOf(old, now, value, isNewInode = false) {
   const number = isNewInode ? [newNumber()] : fieldsOf(now).filter(one => one.tag === NUMBER);
-  const fields = withTrialOf(restoredFields(old, fieldsFor(old, value)), now);
+  // A share's attribute of a file belongs to its contents and rights, and returns with them.
+  const fields = withTrialOf(restoredFields(old, fieldsFor(old, value)), old.key.endsWith("/") ? now : old);
   // Other contents get the current time, as in renew_times() of revert_plan.c.
   const isRewritten = now && (now.sum !== old.sum || now.size !== old.size);
   const attrs = recordOf([...number, ...(isRewritten ? withTimesFor(fields, ~old.sum) : fields)]);

@@ -1,9 +1,9 @@
 // Recognizes the attributes of a share's trial (lib/kv/trial.h), which the history ignores.  The rules are those of
 // cmd/history/trial_attributes.c.
 import { DENIED, facts, range } from "./api.js";
-import { endOf } from "./bytes.js";
+import { endOf, nameOf, shellWord } from "./bytes.js";
 import { hasBursts } from "./changeset.js";
-import { CTIME, GID, MODE, TIMES, UID, XATTRS, fieldsOf, hasSameAttributes, trialOf, withTrialOf } from "./file.js";
+import { CTIME, GID, MODE, TIMES, UID, XATTRS, directoriesOf, fieldsOf, hasSameAttributes, trialOf, trialRecords, withTrialOf } from "./file.js";
 
 const TAGS = [MODE, UID, GID, TIMES, XATTRS];
 
@@ -38,4 +38,29 @@ export async function isTrialEvent(event, lastEvents) {
 
 export async function isTrialRevision({ key, revision, isRemoved }) {
   return key.endsWith("/") && !isRemoved && differOnlyInTrial(await facts(key, revision - 1), await facts(key, revision));
+}
+
+// Describes the unpublished edits that a directory's marker reports, like cmd/history/unpublished_edits.c.
+function unpublishedEdits(marker) {
+  const [texts, verdicts] = [[], new Map()];
+  const edit = machine => `An edit of the share in ${nameOf(marker.key)} on ${nameOf(machine)}`;
+  for (const [name, value] of trialRecords(marker)) {
+    const [, scope = "", machine, serial] = name.match(/^(f[\da-f]{8}\.)?(?:on\.([^@]+)@.*|([1-9]\d*))$/s) ?? [];
+    const words = value.split(" ");
+    if (machine && words[0] === "failed") {
+      const share = /^\w[\w.:@-]*$/.test(words[1] ?? "") ? shellWord(words[1]) : "NAME";
+      texts.push(`${edit(machine)} has failed, and is not in the history. Correct the file there, or run 'keelfs share ${share} --reset' there.`);
+    } else if (serial && BigInt(serial) > (verdicts.get(scope)?.serial ?? 0n)) {
+      verdicts.set(scope, { serial: BigInt(serial), words });
+    }
+  }
+  const claims = [...verdicts.values()].filter(({ words }) => words[0] === "trying" && words.length > 2 && words.at(-1) === "edit");
+  return [...texts, ...claims.map(({ words }) => `${edit(words[1])} is being tried, and is not in the history.`)];
+}
+
+// Warnings for an undo of these keys, from the directories above them.
+export async function unpublishedWarnings(keys) {
+  const read = key => facts(key).catch(error => (error.code === DENIED ? null : Promise.reject(error)));
+  const directories = new Set(keys.flatMap(key => directoriesOf(key).filter(directory => key.startsWith(directory))));
+  return (await Promise.all([...directories].map(read))).filter(Boolean).flatMap(unpublishedEdits);
 }

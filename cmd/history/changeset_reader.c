@@ -230,7 +230,50 @@ bool versions_have_same_attributes(struct key_version a, struct key_version b)
 struct page {
     const Etcdserverpb__RangeResponse *keys;
     size_t at;
+    bool is_last; /* no key of the path follows */
 };
+
+/* Reads the key as it was before the changeset. Its `kv` is NULL if it did not
+ * exist, or is compacted. Call this in key order. */
+static struct key_version read_before(const struct changeset_reader *r,
+                                      const struct changeset *set,
+                                      struct bytes key, struct page *p)
+{
+    while (p->keys != NULL && p->at < p->keys->n_kvs &&
+           bytes_compare(bytes_in(p->keys->kvs[p->at]->key), key) < 0) {
+        p->at++;
+    }
+    if ((p->keys == NULL || p->at == p->keys->n_kvs) && !p->is_last &&
+        set->first->revision > r->compacted) {
+        Etcdserverpb__RangeRequest request = {0};
+        request.key = data_of(key);
+        if (set->files.count > 1 && !bytes_equal(key, r->all.named)) {
+            request.range_end = r->parts[r->parts_count - 1].end;
+        }
+        request.revision = set->first->revision - 1;
+        request.limit =
+            set->files.count < PAGE ? (int64_t)set->files.count : PAGE;
+        request.keys_only = request.extended = request.count_bounded = true;
+        const char *why;
+        *p = (struct page){.keys = rpc_try_range(request, &why)};
+        if (p->keys == NULL && session_error().status != ST_COMPACTED) {
+            ctl_fail(CTL_ERROR, "%s", why);
+        }
+        p->is_last =
+            p->keys != NULL && request.range_end.len > 0 && !p->keys->more;
+    }
+    const bool is_found = p->keys != NULL && p->at < p->keys->n_kvs &&
+                          bytes_equal(bytes_in(p->keys->kvs[p->at]->key), key);
+    return is_found ? key_version_at(p->keys, p->at) : (struct key_version){0};
+}
+
+/* Returns true if only the older state can tell a new name from an exchange. */
+static bool may_hide_exchange(const struct changeset_reader *r,
+                              const struct key_event *e)
+{
+    return event_may_replace(e) && !e->is_along && e->previous == NULL &&
+           e->partner == NULL && r->all.older != OLDER_NONE;
+}
 
 /* Returns the version that the changeset replaced. Call it in key order. */
 static struct key_version version_before(const struct changeset_reader *r,
@@ -248,30 +291,8 @@ static struct key_version version_before(const struct changeset_reader *r,
         previous->result.kv->lease == 0) {
         return previous->result;
     }
-    while (p->keys != NULL && p->at < p->keys->n_kvs &&
-           !bytes_equal(bytes_in(p->keys->kvs[p->at]->key), f->node.key)) {
-        p->at++;
-    }
-    if ((p->keys == NULL || p->at == p->keys->n_kvs) &&
-        set->first->revision > r->compacted) {
-        Etcdserverpb__RangeRequest request = {0};
-        request.key = data_of(f->node.key);
-        if (set->files.count > 1 && !bytes_equal(f->node.key, r->all.named)) {
-            request.range_end = r->parts[r->parts_count - 1].end;
-        }
-        request.revision = set->first->revision - 1;
-        request.limit =
-            set->files.count < PAGE ? (int64_t)set->files.count : PAGE;
-        request.keys_only = request.extended = request.count_bounded = true;
-        const char *why;
-        *p = (struct page){.keys = rpc_try_range(request, &why)};
-        if (p->keys == NULL && session_error().status != ST_COMPACTED) {
-            ctl_fail(CTL_ERROR, "%s", why);
-        }
-    }
-    return p->keys != NULL && p->at < p->keys->n_kvs
-               ? key_version_at(p->keys, p->at)
-               : (struct key_version){.kv = &unknown};
+    const struct key_version old = read_before(r, set, f->node.key, p);
+    return old.kv != NULL ? old : (struct key_version){.kv = &unknown};
 }
 
 /* Returns true if a rename's author had also written its source, as a program
@@ -315,6 +336,10 @@ static bool keep_net_effect(const struct changeset_reader *r,
          !set->is_net && n != NULL;) {
         struct changed_file *f = changed_file_of(n);
         n = omap_next(n);
+        if (may_hide_exchange(r, f->first)) {
+            f->first->replaces =
+                read_before(r, set, f->node.key, &page).kv != NULL;
+        }
         /* A client's put counts even if it repeats the value. Otherwise the
          * list could stay empty for a million revisions. */
         const bool is_put = f->progress != FILE_UNWRITTEN &&

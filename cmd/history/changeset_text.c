@@ -87,7 +87,8 @@ static struct summary_item item_of(const struct changed_file *f)
                         ? ATTRIBUTES_VERB
                         : "changed"};
     }
-    return e->other_name.size == 0 ||
+    const bool is_discarded = e->partner != NULL && e->partner->is_temporary;
+    return e->other_name.size == 0 || is_discarded ||
                    bytes_starts_with(e->other_name, FS_RESERVED)
                ? (struct summary_item){.verb = "deleted", .key = e->key}
                : (struct summary_item){"renamed", e->key, e->other_name};

@@ -45,6 +45,10 @@ struct key_event key_event_of(const struct change *c)
             bytes_in(is_put ? c->extra->moved_from : c->extra->moved_to);
         e.is_along = c->extra->along != 0;
     }
+    if (!e.is_along && key_is_in_stage(e.other_name)) {
+        e.is_staged = true;
+        e.other_name = BYTES_NONE;
+    }
     return e;
 }
 

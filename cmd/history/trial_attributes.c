@@ -25,6 +25,16 @@ static bool is_other(const struct fs_xattr *x)
     return !is_trial(x);
 }
 
+static bool is_kept(const struct fs_xattr *x)
+{
+    return is_trial(x) && !bytes_equal(x->name, bytes_of(KV_TRIAL_EARLIER));
+}
+
+static bool is_restored(const struct fs_xattr *x)
+{
+    return !is_kept(x);
+}
+
 static void select_xattrs(struct bytes set,
                           bool (*is_wanted)(const struct fs_xattr *),
                           struct buf *to)
@@ -53,10 +63,15 @@ bool xattrs_equal_without_trial(struct bytes a, struct bytes b)
     return bytes_equal(buf_bytes(&x), buf_bytes(&y));
 }
 
+void xattrs_without_trial(struct bytes set, struct buf *to)
+{
+    select_xattrs(set, is_other, to);
+}
+
 void xattrs_keep_trial(struct bytes old, struct bytes now, struct buf *to)
 {
-    select_xattrs(old, is_other, to);
-    select_xattrs(now, is_trial, to);
+    select_xattrs(old, is_restored, to);
+    select_xattrs(now, is_kept, to);
 }
 
 /* The ctime is what remains once the last attribute is removed. */
@@ -139,6 +154,19 @@ static void remember(struct last_event *last, const struct change *c)
         (Etcdserverpb__Extra){.attrs = data_of(buf_bytes(&last->attrs)),
                               .value_size = c->extra->value_size,
                               .value_sum = c->extra->value_sum};
+}
+
+void trials_each_seen(void (*visit)(struct bytes key, struct bytes xattrs,
+                                    void *arg),
+                      void *arg)
+{
+    for (struct omap_node *n = omap_first(&last_events); n != NULL;
+         n = omap_next(n)) {
+        const struct last_event *last = (struct last_event *)n;
+        visit(n->key,
+              record_of((struct key_version){&last->kv, &last->extra}).xattrs,
+              arg);
+    }
 }
 
 /* Returns false if the version that the event replaced cannot be read. */

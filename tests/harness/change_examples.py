@@ -6,6 +6,7 @@ import json
 import os
 import shlex
 import subprocess
+import sys
 import time
 from collections.abc import Iterator
 from typing import Any
@@ -23,6 +24,12 @@ cd ../new; echo newer >f; echo three >sub/b; ln -s ../f sub/link; tar -cf ../new
 LISTING = "find . -mindepth 1 ! -name busy -printf '%P %M %U:%G %l\\n' | sort; grep -r --exclude busy '' . | sort"
 VIM = "vim -N -u NONE -i NONE -es -c 'set backupskip= updatecount=200 swapfile' -c s/good/bad/ "
 SWAP = "mv f f.old; mv sub/a f"
+PYTHON = shlex.quote(sys.executable)
+PUBLISH = "%s -I %s " % (PYTHON, shlex.quote(os.path.join(os.path.dirname(os.path.abspath(__file__)), "publication.py")))
+# Runs Python statements, for which swap() does what `mv --exchange` does.
+WITH_SWAP = PYTHON + """ -c 'import ctypes, os, sys
+def swap(a, b): assert ctypes.CDLL(None).renameat2(-100, a.encode(), -100, b.encode(), 2) == 0
+exec(sys.argv[1])' """
 
 # The summaries are newest first.
 EXAMPLES = [
@@ -47,6 +54,11 @@ EXAMPLES = [
     ("touch f a b c d e", ["created a, b, c and 2 more"]),
     ("chmod 600 f", ["changed the attributes of f"]),
     (SWAP, ["changed f; created f.old; renamed sub/a to f"]),
+    (WITH_SWAP + """'swap("f", "sub/a")'; rm sub/a""", ["deleted sub/a", "changed f, sub/a"]),
+    (WITH_SWAP + """'open("g", "w").write("x"); swap("g", "f"); os.unlink("g")'""", ["changed f"]),
+    (WITH_SWAP + """'os.rename("f", "g"); os.unlink("g")'""", ["deleted f"]),
+    (PUBLISH + "vim f=new sub/a= sub/b=new", ["changed f; deleted sub/a; created sub/b"]),
+    (PUBLISH + "keelfs f=new '!sleep 1.1' sub/a=new", ["changed f, sub/a"]),
 ]
 # Where people are shown a more exact text than the summary.
 DESCRIPTIONS = {"chmod 600 f": ["changed the mode of f (640 to 600)"], SWAP: ["renamed f to f.old, sub/a to f"]}

@@ -26,6 +26,11 @@ for name in old:
 for value in (b"trying", b"trying", b"good"):
     os.setxattr(folder, new, value, os.XATTR_REPLACE)
 """
+FAILED = {"on.n2@0123": b"failed web check-failed"}
+TRYING = {"9": b"good n1 1 2 3 4 0 -", "10": b"trying n3 1 2 3 4 0 - good n1 edit"}
+# Records that report no unpublished edit.
+SETTLED = {"9": TRYING["10"], "10": b"trying n3 1 2 3 4 0 - good edit -", "on.n1": b"", "on.n2@0123": b"failedx web",
+           "on.@0": b"failed", "99999999999999999999x": TRYING["10"], "fxxxxxxxx.on.n2@0": b"failed web"}
 OLD = 10 ** 9  # an mtime, in seconds
 
 # How the directory is made, a change, and the change's description. After `put`, the directory has no marker key.
@@ -57,6 +62,14 @@ def trial(folder: str) -> dict[str, bytes]:
 
 def attributes(folder: str) -> dict[str, bytes]:
     return {name: os.getxattr(folder, name) for name in os.listxattr(folder) if name.startswith(PREFIX)}
+
+
+def report(folder: str, records: dict[str, bytes]) -> None:
+    """Replaces the attributes with these, whose names lack the prefix."""
+    for name in attributes(folder):
+        os.removexattr(folder, name)
+    for name, value in records.items():
+        os.setxattr(folder, PREFIX + name, value)
 
 
 def make_directory(endpoint: str, root: str, name: str, how: str) -> None:

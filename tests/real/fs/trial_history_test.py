@@ -3,16 +3,17 @@
 
 import contextlib
 import errno
+import hashlib
 import os
 import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
 
 from harness import calls, remote, rig, tap, trial_examples
-from harness.change_examples import changes, shell
+from harness.change_examples import LISTING, PUBLISH, changes, shell
 from harness.group import Group
 from harness.tap import expect, expect_equal, test
-from harness.trial_examples import PREFIX, attributes, make_directory, trial
+from harness.trial_examples import FAILED, PREFIX, SETTLED, TRYING, attributes, make_directory, report, trial
 from private_test import served
 
 tap.TESTS.clear()  # private_test's own
@@ -146,6 +147,93 @@ def revert_gives_other_contents_the_current_time_and_can_be_repeated(base):
         os.utime(root + key + "f", (5, 5))
         run(server, "revert", root + key, "--to", to)
         expect_equal(os.stat(root + key + "f").st_mtime, trial_examples.OLD, "after a change of times only")
+
+
+def refusal(server, path):
+    done = remote.run("--endpoints", server.endpoint, "undo", path, input="y\n")
+    expect(done.returncode == 1 and "[y/N]" not in done.stderr, "the undo of %s: %s" % (path, done.stdout + done.stderr))
+    return done.stderr
+
+
+@test(limit=60)
+def undo_needs_a_number_while_an_edit_is_unpublished(base):
+    with served(base) as (server, (root, _)):
+        shell("mkdir -p etc/web/sites etc/other; echo good | tee etc/other/f etc/hosts etc/web/sites/f", root)
+        folder, before = root + "/etc/web", shell(LISTING, root)
+        for records, texts in ((FAILED, ["has failed on n2,", "'keelfs share web --reset' there"]),
+                               (TRYING, ["being tried on n3,"])):
+            report(folder, records)
+            for path in (root, root + "/etc", folder, "/etc/web/", folder + "/sites", folder + "/sites/f"):
+                said = refusal(server, path)
+                expect(all(text in said for text in texts + ["A number still undoes"]), said)
+            expect("share" not in run(server, "undo", root + "/etc/other", "--dry-run"), "another directory")
+        report(folder, {"on.\x1b[2J@0": b"failed $(reboot)\n"})
+        said = refusal(server, folder)
+        expect("\x1b" not in said and "share NAME --reset" in said, said)
+        report(folder, SETTLED)
+        expect("share" not in run(server, "undo", folder, "--dry-run"), "without an edit")
+
+        scope = "f%s." % hashlib.sha256(b"hosts").hexdigest()[:8]
+        for records in (FAILED, TRYING):
+            report(root + "/etc", {"11": b"good n1", **{scope + name: value for name, value in records.items()}})
+            for path in (root, root + "/etc", root + "/etc/hosts"):
+                expect("--reset" in refusal(server, path), path)
+            expect("share" not in run(server, "undo", folder, "--dry-run"), "beside a shared file")
+        expect_equal(shell(LISTING, root), before)
+
+        report(folder, FAILED)
+        shell("rm sites/f", folder)
+        said = run(server, "undo", folder, calls.revision(root), "--yes")
+        expect("Warning: an edit of the share in /etc/web/ has failed on n2" in said, said)
+        expect_equal(shell(LISTING, root), before)
+        run(server, "compaction", calls.revision(root))
+        expect("failed on n2" in refusal(server, root), "after a compaction")
+
+
+@test(limit=60)
+def undo_finds_an_unpublished_edit_in_a_large_path(base):
+    with served(base) as (server, (root, _)):
+        for first in range(0, 2100, 100):
+            puts = "".join("put /a/%d 1\n" % n for n in range(first, first + 100))
+            remote.run("--endpoints", server.endpoint, "txn", input="\n" + puts + "\n\n", check=True)
+        shell("mkdir web; echo 1 >web/f; touch other", root)
+        report(root + "/web", FAILED)
+        expect("failed on n2" in refusal(server, root), "an edit after the last change")
+        run(server, "compaction", int(shell("touch later; cat .keelfs/revision", root)))
+        run(server, "put", "/web/f", "2")
+        expect("failed on n2" in refusal(server, root), "an edit before the last change")
+
+
+@test(limit=60)
+def a_publication_is_one_change_at_every_path(base):
+    with served(base) as (server, (root, _)):
+        folder = root + "/d"
+        shell("mkdir -p d/sub; cd d; echo 1 | tee sub/gone sub/conf; %s ed conf=1 other=1" % PUBLISH, root)
+
+        def state():
+            return shell(LISTING, folder), attributes(folder + "/conf"), attributes(folder + "/sub/conf")
+
+        before = state()
+        for program, is_compacted in (("vim%d", False), ("keelfs", False), ("vim%d", True)):
+            for path, summary in (("", "changed conf, sub/conf; deleted sub/gone; created sub/new"),
+                                  ("/sub", "changed conf; deleted gone; created new"), ("/conf", "changed /d/conf"),
+                                  ("/sub/gone", "deleted /d/sub/gone"), ("/sub/new", "created /d/sub/new")):
+                since = int(shell("echo >>stamp; cat .keelfs/revision", root))
+                if is_compacted:
+                    run(server, "compaction", since)
+                shell(PUBLISH + program.replace("%d", str(since)) + " conf=2 sub/conf=2 sub/gone= sub/new=2", folder)
+                trial(folder)
+                listed = changes(server.endpoint, folder + path, "--since", str(since))
+                expect_equal([(one["description"], one["may_continue"]) for one in listed], [(summary, 0)], path)
+                number = listed[0]["number"]
+                said = (run(server, "changes", folder + path, "--diff", "--since", since) +
+                        run(server, "diff", since, number, folder) + run(server, "revert", folder, "--to", number, "--dry-run"))
+                if not is_compacted:  # else the beginning of the change may be missing
+                    said += run(server, "undo", folder + path, number, "--yes")
+                expect(not any(text in said for text in ("stage", "extended", "Warning")), said)
+                if path or is_compacted:
+                    run(server, "revert", folder, "--to", since)
+                expect_equal(state(), before, path)
 
 
 def error_of(call, *arguments):

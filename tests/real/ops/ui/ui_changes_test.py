@@ -104,6 +104,31 @@ def the_page_ignores_and_keeps_the_trial_of_a_share(b: Browser, s: Server) -> No
             b.sees("No differences.")
 
 
+@test(limit=120)
+def the_page_undoes_a_publication_and_warns_of_an_unpublished_edit(b: Browser, s: Server) -> None:
+    with mounted() as own:
+        folder = own.mounts[0] + "/d"
+        shell("mkdir -p d/sub; cd d; %s ed sub/conf=1 sub/gone=1" % change_examples.PUBLISH, own.mounts[0])
+        before = shell(change_examples.LISTING, folder), trial_examples.attributes(folder + "/sub/conf")
+        remote.run("--endpoints", own.url, "compaction", str(own.put("/other", "1")), check=True)
+        time.sleep(2.1)  # the page refuses a change that may have begun before the compaction
+        b.open(own.url + "/ui/#/folder//d/sub/")
+        for records, warning in ((trial_examples.FAILED, "on n2 has failed"), (trial_examples.TRYING, "on n3 is being tried"),
+                                 (trial_examples.SETTLED, None)):
+            shell(change_examples.PUBLISH + "vim sub/conf=2 sub/gone= sub/new=2", folder)
+            trial_examples.report(folder, records)
+            number = change_examples.changes(own.url, "/d/sub")[0]["number"]
+            wanted = [str(number), "changed conf; deleted gone; created new"]
+            tap.wait_until(lambda: rows(b, ".change :is(.number, .summary)")[:2] == wanted, 10, str(wanted))
+            click_undo(b, number)
+            b.sees("Undo change %d?" % number)
+            warnings = [text for text in rows(b, "dialog .wrong") if text]
+            expect_equal([warning in text for text in warnings] if warning else warnings, [True] if warning else [], warnings)
+            b.click("Undo")
+            b.sees("Undid change %d " % number)
+            expect_equal((shell(change_examples.LISTING, folder), trial_examples.attributes(folder + "/sub/conf")), before)
+
+
 @test(limit=180)
 def the_page_gives_other_contents_the_current_time(b: Browser, s: Server) -> None:
     rig.need_program("vim")
