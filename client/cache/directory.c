@@ -1,7 +1,6 @@
 /* Opens a cache's directory, which only its owner may access, and only one
  * mount may use at a time. */
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
@@ -10,6 +9,7 @@
 #include <unistd.h>
 
 #include "client/cache/cache.h"
+#include "lib/base/dir.h"
 #include "lib/base/lmdb_version.h"
 #include "lib/base/safe_path.h"
 
@@ -20,17 +20,8 @@
 
 static bool has_other_files(const char *path)
 {
-    DIR *dir = opendir(path);
-    bool found = dir == NULL;
-    const struct dirent *e;
-    while (!found && (e = readdir(dir)) != NULL) {
-        found = strcmp(e->d_name, ".") != 0 && strcmp(e->d_name, "..") != 0 &&
-                strcmp(e->d_name, "lost+found") != 0;
-    }
-    if (dir != NULL) {
-        (void)closedir(dir);
-    }
-    return found;
+    scoped_dir dir = dir_open(path);
+    return !dir_is_empty(&dir, "lost+found");
 }
 
 static enum status claim(const char *path, int fd, struct fault *reterr)

@@ -1,6 +1,5 @@
 #include "cmd/deploy/tree.h"
 
-#include <dirent.h>
 #include <fcntl.h>
 #include <fnmatch.h>
 #include <grp.h>
@@ -9,22 +8,12 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "lib/base/dir.h"
 #include "lib/base/file.h"
 #include "lib/base/mount_table.h"
 #include "lib/base/safe_path.h"
 
 #define READ_FLAGS (O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC)
-
-static bool is_dot(const char *name)
-{
-    return strcmp(name, ".") == 0 || strcmp(name, "..") == 0;
-}
-
-static DIR *open_directory(int at, const char *name)
-{
-    const int fd = openat(at, name, READ_FLAGS | O_DIRECTORY);
-    return fd >= 0 ? fdopendir(fd) : NULL;
-}
 
 /* --- reading a tree --- */
 
@@ -117,29 +106,27 @@ static enum status read_file(int at, const char *name, const char *path,
     if (st != ST_OK) {
         return st;
     }
-    DIR *dir = S_ISDIR(s.st_mode) ? open_directory(at, name) : NULL;
-    const int error = dir != NULL ? read_labels(dirfd(dir), r->to)
-                      : S_ISDIR(s.st_mode)
-                          ? errno
-                          : read_contents(at, name, &s, contents, r->to);
+    scoped_dir dir = {.fd = -1};
+    int error;
+    if (S_ISDIR(s.st_mode)) {
+        dir = dir_open_at(at, name);
+        error = dir.error != 0 ? dir.error : read_labels(dir.fd, r->to);
+    } else {
+        error = read_contents(at, name, &s, contents, r->to);
+    }
     st =
         error == 0 ? ST_OK : fault_sys(reterr, error, "cannot read '%s'", path);
-    if (dir == NULL) {
-        return st;
-    }
-    const struct dirent *entry;
-    while (st == ST_OK && (errno = 0, entry = readdir(dir)) != NULL) {
+    for (const char *entry; st == ST_OK && (entry = dir_next(&dir)) != NULL;) {
         char below[RELEASE_PATH_MAX + NAME_MAX + 2];
         (void)snprintf(below, sizeof below, "%s%s%s", path,
-                       path[0] != '\0' ? "/" : "", entry->d_name);
-        if (!is_dot(entry->d_name) && is_wanted(r, dirfd(dir), below)) {
-            st = read_file(dirfd(dir), entry->d_name, below, r, reterr);
+                       path[0] != '\0' ? "/" : "", entry);
+        if (is_wanted(r, dir.fd, below)) {
+            st = read_file(dir.fd, entry, below, r, reterr);
         }
     }
-    if (st == ST_OK && errno != 0) {
-        st = fault_sys(reterr, errno, "cannot list '%s'", path);
+    if (st == ST_OK && dir.error != 0) {
+        st = fault_sys(reterr, dir.error, "cannot list '%s'", path);
     }
-    (void)closedir(dir);
     return st;
 }
 
@@ -295,27 +282,11 @@ enum status tree_write(const struct release *r, int at, const char *path,
         error = tree_sync(at);
     }
     if (error != 0) {
-        tree_remove(at, safe_path_last(path));
+        (void)tree_remove(at, safe_path_last(path));
         return fault_sys(reterr, error, "cannot write '%.200s/%.200s'", path,
                          last);
     }
     return ST_OK;
-}
-
-/* NOLINTNEXTLINE(misc-no-recursion): the limit on descriptors ends it */
-void tree_remove(int at, const char *path)
-{
-    DIR *dir = open_directory(at, path);
-    const struct dirent *entry;
-    while (dir != NULL && (entry = readdir(dir)) != NULL) {
-        if (!is_dot(entry->d_name)) {
-            tree_remove(dirfd(dir), entry->d_name);
-        }
-    }
-    (void)unlinkat(at, path, dir != NULL ? AT_REMOVEDIR : 0);
-    if (dir != NULL) {
-        (void)closedir(dir);
-    }
 }
 
 int tree_open_parent(int top, const char *path)

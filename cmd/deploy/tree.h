@@ -1,4 +1,4 @@
-/* Reads, writes and removes directory trees on disk. No function follows a
+/* Reads and writes directory trees on disk. No function follows a
  * symbolic link inside a tree, or one that another user could have placed on
  * the way to it (lib/base/safe_path.h). */
 #ifndef CMD_DEPLOY_TREE_H
@@ -27,9 +27,6 @@ enum status tree_read_live(int fd, const char *path,
  * and syncs it. After a failure, the directory is removed again. */
 enum status tree_write(const struct release *r, int at, const char *path,
                        struct fault *reterr) MUST_USE;
-/* Removes the tree, and ignores errors. `at` is a directory's descriptor or
- * AT_FDCWD. */
-void tree_remove(int at, const char *path);
 
 /* Creates a file, directory or link that only this user can use, and does not
  * sync it. Returns 0 or an errno. */

@@ -1,6 +1,7 @@
 #include "cmd/local/manual.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <ftw.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -9,6 +10,7 @@
 #include <unistd.h>
 
 #include "cmd/ctl/message.h"
+#include "lib/base/dir.h"
 #include "lib/base/file.h"
 #include "lib/base/input.h"
 #include "lib/base/must.h"
@@ -181,24 +183,14 @@ bool manual_install(const char *documents, const char *man)
     return true;
 }
 
-static int remove_entry(const char *path, const struct stat *file, int type,
-                        struct FTW *place)
-{
-    (void)file;
-    (void)type;
-    (void)place;
-    if (remove(path) != 0) {
-        ctl_warn("cannot remove '%s': %s", path, strerror(errno));
-    }
-    return 0;
-}
-
 static void remove_all(const char *dir, const char *const *names)
 {
     char path[PATH_MAX];
     for (; *names != NULL; names++) {
-        (void)nftw(path_join(dir, *names, path), remove_entry,
-                   OPEN_DIRECTORIES_MAX, FTW_PHYS | FTW_DEPTH | FTW_MOUNT);
+        const int error = tree_remove(AT_FDCWD, path_join(dir, *names, path));
+        if (error != 0) {
+            ctl_warn("cannot remove '%s': %s", path, strerror(error));
+        }
     }
 }
 

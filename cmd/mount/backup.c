@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "cmd/common/progress.h"
+#include "lib/base/dir.h"
 #include "lib/base/log.h"
 #include "lib/base/must.h"
 #include "node/node.h"
@@ -62,7 +63,7 @@ static _Noreturn void run_remover(const char *directory, const int ends[2])
     (void)setsid();
     (void)close(ends[1]);
     (void)!read(ends[0], &byte, 1);
-    building_remove_tree(directory);
+    (void)tree_remove(AT_FDCWD, directory);
     _exit(0);
 }
 

@@ -1,6 +1,5 @@
 #include "cmd/server/immutable.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -14,6 +13,7 @@
 #include <unistd.h>
 
 #include "cmd/common/container.h"
+#include "lib/base/dir.h"
 #include "lib/base/log.h"
 #include "lib/base/mount_table.h"
 
@@ -25,8 +25,8 @@ bool immutable_has_mount(const char *path)
 
 /* Opens the directory on the local disk, even if a mount hides it. For that it
  * clones the parent's mount with open_tree(), because the clone has no
- * submounts. Returns NULL with errno set on failure. */
-static DIR *open_bare(const char *path)
+ * submounts. */
+static struct dir open_bare(const char *path)
 {
     const char *name = strrchr(path, '/') + 1;
     char parent[PATH_MAX];
@@ -36,49 +36,29 @@ static DIR *open_bare(const char *path)
                                          OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC)
                           : open(parent, O_PATH | O_CLOEXEC);
     if (above < 0) {
-        return NULL;
+        return dir_of(-1);
     }
-    const int fd =
-        openat(above, name, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-    DIR *dir = fd >= 0 ? fdopendir(fd) : NULL;
-    const int error = errno;
-    if (dir == NULL && fd >= 0) {
-        (void)close(fd);
-    }
+    const struct dir dir = dir_open_at(above, name);
     (void)close(above);
-    errno = error;
     return dir;
-}
-
-static bool is_empty(DIR *dir)
-{
-    const struct dirent *entry;
-    while ((entry = readdir(dir)) != NULL) {
-        if (strcmp(entry->d_name, ".") != 0 &&
-            strcmp(entry->d_name, "..") != 0) {
-            return false;
-        }
-    }
-    return true;
 }
 
 int immutable_set(const char *path, bool is_wanted)
 {
-    DIR *dir = open_bare(path);
-    if (dir == NULL) {
-        return errno;
+    scoped_dir dir = open_bare(path);
+    if (dir.error != 0) {
+        return dir.error;
     }
     int flags = 0;
-    int error = ioctl(dirfd(dir), FS_IOC_GETFLAGS, &flags) == 0 ? 0 : errno;
+    int error = ioctl(dir.fd, FS_IOC_GETFLAGS, &flags) == 0 ? 0 : errno;
     if (error == 0 && ((flags & FS_IMMUTABLE_FL) != 0) != is_wanted) {
         flags ^= FS_IMMUTABLE_FL;
-        if (is_wanted && !is_empty(dir)) {
+        if (is_wanted && !dir_is_empty(&dir, "")) {
             error = ENOTEMPTY;
-        } else if (ioctl(dirfd(dir), FS_IOC_SETFLAGS, &flags) != 0) {
+        } else if (ioctl(dir.fd, FS_IOC_SETFLAGS, &flags) != 0) {
             error = errno;
         }
     }
-    (void)closedir(dir);
     return error;
 }
 

@@ -2,7 +2,6 @@
 
 #include "cmd/server/log_files.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
@@ -21,6 +20,7 @@
 
 #include "cmd/flags/flag_value.h"
 #include "lib/base/clock.h"
+#include "lib/base/dir.h"
 #include "lib/base/log.h"
 #include "lib/base/log_access.h"
 #include "lib/base/log_file.h"
@@ -232,27 +232,22 @@ static void remove_old(const struct log_files *f, int parent)
 {
     char *names[BACKUPS_MAX];
     size_t count = 0;
-    const int fd = openat(parent, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    DIR *dir = fd >= 0 ? fdopendir(fd) : NULL;
-    const struct dirent *entry;
-    while (dir != NULL && count < BACKUPS_MAX &&
-           (entry = readdir(dir)) != NULL) {
-        if (is_backup(safe_path_last(f->path), entry->d_name)) {
-            names[count++] = strdup(entry->d_name);
+    scoped_dir dir = dir_open_at(parent, ".");
+    const char *entry;
+    while (count < BACKUPS_MAX && (entry = dir_next(&dir)) != NULL) {
+        if (is_backup(safe_path_last(f->path), entry)) {
+            names[count++] = strdup(entry);
         }
     }
     qsort(names, count, sizeof names[0], newest_first);
     for (size_t i = 0; i < count; i++) {
-        const int at = dirfd(dir);
+        const int at = dir.fd;
         if ((f->rotation.backups_max > 0 &&
              i >= (size_t)f->rotation.backups_max) ||
             is_too_old(f, at, names[i])) {
             (void)unlinkat(at, names[i], 0); /* retried at the next rotation */
         }
         free(names[i]);
-    }
-    if (dir != NULL) {
-        (void)closedir(dir);
     }
 }
 

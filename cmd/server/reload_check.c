@@ -1,7 +1,6 @@
 #include "cmd/server/reload_check.h"
 
 #include <arpa/inet.h>
-#include <dirent.h>
 #include <errno.h>
 #include <netinet/tcp.h>
 #include <stdio.h>
@@ -13,6 +12,7 @@
 
 #include "cmd/flags/flag_value.h"
 #include "cmd/server/handover.h"
+#include "lib/base/dir.h"
 #include "lib/base/log.h"
 #include "lib/base/must.h"
 #include "lib/net/peer/peer_address.h"
@@ -96,18 +96,13 @@ static int old_process_has(const char *inode)
     (void)snprintf(path, sizeof path, "/proc/%ld/fd",
                    (long)handover_old_process());
     const int size = snprintf(wanted, sizeof wanted, "socket:[%s]", inode);
-    DIR *all = opendir(path);
+    scoped_dir all = dir_open(path);
     int has = -1;
-    const struct dirent *one;
-    while (all != NULL && has != 1 && (one = readdir(all)) != NULL) {
-        const ssize_t got =
-            readlinkat(dirfd(all), one->d_name, target, sizeof target);
+    for (const char *entry; has != 1 && (entry = dir_next(&all)) != NULL;) {
+        const ssize_t got = readlinkat(all.fd, entry, target, sizeof target);
         if (got > 0) {
             has = got == size && memcmp(target, wanted, (size_t)size) == 0;
         }
-    }
-    if (all != NULL) {
-        (void)closedir(all);
     }
     return has;
 }

@@ -2,69 +2,39 @@
 
 #include "node/snapshot/temp_data_dir.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <ftw.h>
 #include <stdio.h>
 #include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "lib/base/dir.h"
 #include "lib/base/disk.h"
 #include "lib/base/must.h"
 #include "node/data_names.h"
 #include "raft/wal/wal.h"
 
-static bool is_content(const char *name)
-{
-    return strcmp(name, ".") != 0 && strcmp(name, "..") != 0 &&
-           strcmp(name, "lost+found") != 0 &&
-           strncmp(name, DATA_DIR_LEFT, strlen(DATA_DIR_LEFT)) != 0 &&
-           strcmp(name, DATA_DIR_RESTORING) != 0;
-}
-
 enum status building_check_free(const char *path, struct fault *reterr)
 {
-    DIR *dir = opendir(path);
-    if (dir == NULL) {
-        if (errno == ENOENT) {
-            return ST_OK;
-        }
-        const int error = errno;
-        return error == ENOTDIR
-                   ? fault_set(reterr, ST_EXISTS,
-                               "'%s' exists and is not a directory: use "
-                               "another --data-dir",
-                               path)
-                   : fault_sys(reterr, error, "cannot list '%s'", path);
+    static const char ignored[] =
+        "@(lost+found|" DATA_DIR_LEFT "*|" DATA_DIR_RESTORING ")";
+    scoped_dir dir = dir_open(path);
+    if (dir_is_empty(&dir, ignored) || dir.error == ENOENT) {
+        return ST_OK;
     }
-    size_t count = 0;
-    const struct dirent *entry;
-    while ((entry = readdir(dir)) != NULL) {
-        count += is_content(entry->d_name);
+    if (dir.error == ENOTDIR) {
+        return fault_set(
+            reterr, ST_EXISTS,
+            "'%s' exists and is not a directory: use another --data-dir", path);
     }
-    (void)closedir(dir);
-    return count == 0
-               ? ST_OK
-               : fault_set(reterr, ST_EXISTS,
-                           "the data directory '%s' is not empty and will not "
-                           "be overwritten: use a new --data-dir",
-                           path);
-}
-
-static int remove_one(const char *path, const struct stat *stat, int type,
-                      struct FTW *walk)
-{
-    (void)stat;
-    (void)type;
-    (void)walk;
-    return remove(path);
-}
-
-void building_remove_tree(const char *path)
-{
-    (void)nftw(path, remove_one, 8, FTW_DEPTH | FTW_PHYS | FTW_MOUNT);
+    if (dir.error != 0) {
+        return fault_sys(reterr, dir.error, "cannot list '%s'", path);
+    }
+    return fault_set(reterr, ST_EXISTS,
+                     "the data directory '%s' is not empty and will not be "
+                     "overwritten: use a new --data-dir",
+                     path);
 }
 
 enum status building_begin(struct building *b, const char *path,
@@ -92,7 +62,7 @@ enum status building_begin(struct building *b, const char *path,
         if (building_check_free(b->path, reterr) == ST_OK) {
             return data_dir_open(b->path, &b->dir, reterr);
         }
-        building_remove_tree(b->path);
+        (void)tree_remove(AT_FDCWD, b->path);
         (void)close(b->lock_fd);
         b->lock_fd = -1;
     }
@@ -107,7 +77,7 @@ void building_end(struct building *b, bool remove)
 {
     if (b->lock_fd >= 0) {
         if (remove) {
-            building_remove_tree(b->path);
+            (void)tree_remove(AT_FDCWD, b->path);
         }
         (void)close(b->lock_fd); /* this releases the lock */
     }
@@ -171,4 +141,9 @@ enum status building_make_log(const struct building *b,
     }
     wal_close(wal);
     return st;
+}
+
+void building_remove_tree(const char *path)
+{
+    (void)tree_remove(AT_FDCWD, path);
 }

@@ -1,11 +1,11 @@
 #include "cmd/deploy/agent/inspection.h"
 
-#include <dirent.h>
 #include <fcntl.h>
 #include <unistd.h>
 
 #include "cmd/deploy/agent/originals.h"
 #include "cmd/deploy/tree.h"
+#include "lib/base/dir.h"
 #include "lib/base/file.h"
 #include "lib/base/log.h"
 #include "lib/base/safe_path.h"
@@ -48,15 +48,13 @@ enum status inspection_store(const struct installation *i, const char *release,
     if (st != ST_OK) {
         return st;
     }
-    DIR *dir = fdopendir(fd);
-    must(dir != NULL);
-    for (const struct dirent *e; (e = readdir(dir)) != NULL;) {
-        if (strcmp(e->d_name, i->record.confirmed) != 0 &&
-            strcmp(e->d_name, i->linked) != 0 && strcmp(e->d_name, keep) != 0) {
-            (void)unlinkat(fd, e->d_name, 0);
+    scoped_dir dir = dir_of(fd);
+    dir_each (entry, &dir) {
+        if (strcmp(entry, i->record.confirmed) != 0 &&
+            strcmp(entry, i->linked) != 0 && strcmp(entry, keep) != 0) {
+            (void)unlinkat(fd, entry, 0);
         }
     }
-    (void)closedir(dir);
     return file_write(i->archives, release, 0600, archive, reterr);
 }
 

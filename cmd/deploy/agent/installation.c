@@ -1,6 +1,5 @@
 #include "cmd/deploy/agent/installation.h"
 
-#include <dirent.h>
 #include <fcntl.h>
 #include <grp.h>
 #include <inttypes.h>
@@ -12,6 +11,7 @@
 #include "cmd/deploy/agent/release_privacy.h"
 #include "cmd/deploy/tree.h"
 #include "cmd/local/local_machine.h"
+#include "lib/base/dir.h"
 #include "lib/base/safe_path.h"
 #include "lib/base/text.h"
 #include "lib/net/loop.h"
@@ -214,7 +214,7 @@ enum status installation_switch(struct installation *i, const char *release,
         return link_lost(i, reterr);
     }
     if (!points_to(i->spare, installation_path(i, release, target))) {
-        tree_remove(i->parent, safe_path_last(i->spare));
+        (void)tree_remove(i->parent, safe_path_last(i->spare));
         error = symlinkat(target, i->parent, safe_path_last(i->spare)) == 0
                     ? 0
                     : errno;
@@ -443,12 +443,12 @@ static void remove_state(const struct installation *i, bool removes_all)
     int state;
     if (safe_path_open_parent(path_join(i->settings->state, "lock", path),
                               &state, NULL) == ST_OK) {
-        tree_remove(state, safe_path_last(i->releases));
+        (void)tree_remove(state, safe_path_last(i->releases));
         if (removes_all) {
-            tree_remove(state, safe_path_last(i->archives));
-            tree_remove(state, safe_path_last(i->preview));
-            tree_remove(state, safe_path_last(i->originals));
-            tree_remove(state, safe_path_last(i->history));
+            (void)tree_remove(state, safe_path_last(i->archives));
+            (void)tree_remove(state, safe_path_last(i->preview));
+            (void)tree_remove(state, safe_path_last(i->originals));
+            (void)tree_remove(state, safe_path_last(i->history));
             (void)unlinkat(state, RECORD_FILE, 0);
             (void)unlinkat(state, "lock", 0);
         }
@@ -467,7 +467,7 @@ static enum status replace_link(struct installation *i, struct fault *reterr)
     if (st != ST_OK) {
         return st;
     }
-    tree_remove(i->parent, safe_path_last(i->spare));
+    (void)tree_remove(i->parent, safe_path_last(i->spare));
     if (i->linked[0] != '\0' &&
         strcmp(i->record.confirmed, RELEASE_ORIGINAL) != 0) {
         from = i->spare;
@@ -540,23 +540,22 @@ enum status installation_unpack(struct installation *i, const char *release,
 {
     char path[PATH_MAX], id[RELEASE_ID_SIZE];
     int fd;
-    enum status st = open_releases(i, &fd, reterr);
+    const enum status st = open_releases(i, &fd, reterr);
     if (st != ST_OK) {
         return st;
     }
-    DIR *dir = fdopendir(fd);
-    must(dir != NULL);
-    const struct dirent *entry;
-    while ((entry = readdir(dir)) != NULL) {
-        if (record_id(bytes_of(entry->d_name), id, sizeof id) &&
+    scoped_dir dir = dir_of(fd);
+    if (dir.error != 0) {
+        return fault_sys(reterr, dir.error, "cannot list '%s'", i->releases);
+    }
+    dir_each (entry, &dir) {
+        if (record_id(bytes_of(entry), id, sizeof id) &&
             strcmp(id, i->record.confirmed) != 0 &&
             strcmp(id, i->linked) != 0 && strcmp(id, keep) != 0) {
-            tree_remove(fd, id);
+            (void)tree_remove(fd, id);
         }
     }
-    st = tree_write(files, fd, installation_path(i, release, path), reterr);
-    (void)closedir(dir);
-    return st;
+    return tree_write(files, fd, installation_path(i, release, path), reterr);
 }
 
 /* Compares two releases. It ignores owners and the modes of directories,

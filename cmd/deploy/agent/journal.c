@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "cmd/deploy/tree.h"
+#include "lib/base/dir.h"
 #include "lib/base/file.h"
 #include "lib/base/safe_path.h"
 
@@ -300,6 +301,6 @@ enum status journal_discard(const struct journal *j, struct fault *reterr)
     if (error != 0 && error != ENOENT) {
         return fault_sys(reterr, error, "cannot delete '%s'", j->name);
     }
-    tree_remove(j->home, j->name);
+    (void)tree_remove(j->home, j->name);
     return ST_OK;
 }

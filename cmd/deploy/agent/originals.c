@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "cmd/deploy/tree.h"
+#include "lib/base/dir.h"
 #include "lib/base/file.h"
 #include "lib/base/safe_path.h"
 #include "lib/base/text.h"
@@ -219,7 +220,7 @@ static int write_copies(int top, const struct plan *p,
         const struct release_file *f = &files->files[n];
         const struct release_file *old = release_find(&p->originals, f->path);
         if (old == NULL || !S_ISDIR(old->mode) || !S_ISDIR(f->mode)) {
-            tree_remove(top, f->path);
+            (void)tree_remove(top, f->path);
             error = tree_create_file(top, f);
         }
     }

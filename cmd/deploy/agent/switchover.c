@@ -7,6 +7,7 @@
 #include "cmd/deploy/agent/inspection.h"
 #include "cmd/deploy/agent/originals.h"
 #include "cmd/deploy/tree.h"
+#include "lib/base/dir.h"
 #include "lib/base/log.h"
 #include "lib/base/path.h"
 #include "lib/base/safe_path.h"
@@ -30,7 +31,7 @@ static enum status write_copy(const char *dir, const char *name,
         return st;
     }
     if (faccessat(fd, name, F_OK, 0) != 0) {
-        tree_remove(fd, DRAFT);
+        (void)tree_remove(fd, DRAFT);
         st = tree_write(files, fd, path_join(dir, DRAFT, path), reterr);
         if (st == ST_OK &&
             (renameat(fd, DRAFT, fd, name) != 0 || fsync(fd) != 0)) {
@@ -88,7 +89,7 @@ void switchover_end_preview(const struct installation *i)
     int state;
     set_placeholder(i, false);
     if (safe_path_open_parent(i->preview, &state, NULL) == ST_OK) {
-        tree_remove(state, safe_path_last(i->preview));
+        (void)tree_remove(state, safe_path_last(i->preview));
         (void)close(state);
     }
 }
