@@ -1,13 +1,13 @@
 #include "cmd/deploy/tree.h"
 
 #include <fcntl.h>
-#include <fnmatch.h>
 #include <grp.h>
 #include <pwd.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "cmd/common/editor_files.h"
 #include "lib/base/dir.h"
 #include "lib/base/file.h"
 #include "lib/base/mount_table.h"
@@ -19,14 +19,8 @@
 
 bool tree_skips(const char *name)
 {
-    static const char *const patterns[] = {".git", ".keelfs", ".*.sw[a-px]",
-                                           ".#*",  "#*#",     "*~"};
-    for (size_t i = 0; i < count_of(patterns); i++) {
-        if (fnmatch(patterns[i], name, 0) == 0) {
-            return true;
-        }
-    }
-    return false;
+    return strcmp(name, ".git") == 0 || strcmp(name, ".keelfs") == 0 ||
+           editor_files_match(name);
 }
 
 static int read_labels(int fd, struct release *r)

@@ -143,15 +143,7 @@ struct bytes text_trim_line(struct bytes line)
 
 const char *text_encoding_error(struct bytes start)
 {
-    const uint8_t *c = start.data;
     const bool has_bom = bytes_starts_with(start, bytes_of("\xff\xfe")) ||
                          bytes_starts_with(start, bytes_of("\xfe\xff"));
-    /* UTF-16 without a byte order mark: every second byte of ASCII text is
-     * zero. */
-    const bool alternates = start.size >= 4 && (c[0] == 0) != (c[1] == 0) &&
-                            (c[0] == 0) == (c[2] == 0) &&
-                            (c[1] == 0) == (c[3] == 0);
-    return has_bom || alternates
-               ? "the file is encoded in UTF-16; save it as UTF-8"
-               : NULL;
+    return has_bom ? "the file is encoded in UTF-16; save it as UTF-8" : NULL;
 }

@@ -37,8 +37,8 @@ struct bytes text_skip_bom(struct bytes text);
 /* Strips a byte order mark and trailing CRs from a line that has no LF. */
 struct bytes text_trim_line(struct bytes line);
 
-/* Returns an error message if the start of a text shows that it is UTF-16
- * instead of UTF-8, and otherwise NULL. */
+/* Returns an error message if a text starts with the byte order mark of UTF-16,
+ * and otherwise NULL. */
 const char *text_encoding_error(struct bytes start);
 
 /* These append text without a terminating NUL. */

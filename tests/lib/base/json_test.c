@@ -69,6 +69,17 @@ TEST(json, each_byte_that_is_not_utf8_is_replaced)
     buf_fini(&b);
 }
 
+TEST(json, a_long_base64_text_has_no_seam)
+{
+    scoped_buf value = {0}, text = {0}, back = {0};
+    for (size_t i = 0; i < ((size_t)3 << 20) + 1; i++) {
+        buf_append_byte(&value, (uint8_t)(i % 251));
+    }
+    base64_put(&text, buf_bytes(&value));
+    EXPECT_INT(base64_read(&back, buf_bytes(&text), NULL), ST_OK);
+    EXPECT(bytes_equal(buf_bytes(&back), buf_bytes(&value)));
+}
+
 TEST(json, base64_is_that_of_the_rfc)
 {
     static const char *const pairs[][2] = {{"", ""},
