@@ -394,6 +394,7 @@ pid_t job_start(const char *const *words, int fence, int grace_ms)
     catch_signals(false);
     supervisor = child_start(&(struct child){.words = words,
                                              .orphan_signal = SIGCHLD,
+                                             .is_wrapped = true,
                                              .prepare = become_supervisor});
     (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
     return supervisor;

@@ -1,6 +1,5 @@
 #include "cmd/local/local_machine.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
@@ -12,6 +11,7 @@
 #include "cmd/common/container.h"
 #include "cmd/ctl/advice.h"
 #include "cmd/ctl/message.h"
+#include "lib/base/dir.h"
 #include "lib/base/file.h"
 #include "lib/base/text.h"
 
@@ -95,23 +95,13 @@ void machine_make_directory(const char *path, mode_t mode)
 
 bool machine_is_empty(const char *dir)
 {
-    DIR *d = opendir(dir);
-    const struct dirent *entry;
-    if (d == NULL && errno != ENOENT) {
-        ctl_fail(CTL_ERROR, "cannot read '%s': %s%s", dir, strerror(errno),
-                 errno == EACCES ? "; run as root" : "");
+    scoped_dir d = dir_open(dir);
+    const bool is_empty = dir_is_empty(&d, "@(lost+found|.new-*)");
+    if (d.error != 0 && d.error != ENOENT) {
+        ctl_fail(CTL_ERROR, "cannot read '%s': %s%s", dir, strerror(d.error),
+                 d.error == EACCES ? "; run as root" : "");
     }
-    bool is_empty = true;
-    while (d != NULL && (entry = readdir(d)) != NULL) {
-        const char *name = entry->d_name;
-        is_empty &= strcmp(name, ".") == 0 || strcmp(name, "..") == 0 ||
-                    strcmp(name, "lost+found") == 0 ||
-                    strncmp(name, ".new-", 5) == 0;
-    }
-    if (d != NULL) {
-        (void)closedir(d);
-    }
-    return is_empty;
+    return is_empty || d.error == ENOENT;
 }
 
 void machine_sleep_ms(int64_t ms)

@@ -1,5 +1,7 @@
 #include "lib/base/json.h"
 
+#include <openssl/evp.h>
+
 #include "lib/base/text.h"
 
 /* --- UTF-8 --- */
@@ -59,18 +61,13 @@ void json_put_go_text(struct buf *to, struct bytes text)
 
 void base64_put(struct buf *to, struct bytes b)
 {
-    static const char letters[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZ"
-                                  "abcdefghijklmnopqrstuvwxyz0123456789+/";
-    for (size_t i = 0; i < b.size; i += 3) {
-        const size_t left = b.size - i;
-        const uint32_t bits = (uint32_t)b.data[i] << 16 |
-                              (left > 1 ? (uint32_t)b.data[i + 1] << 8 : 0) |
-                              (left > 2 ? b.data[i + 2] : 0u);
-        uint8_t *at = buf_extend(to, 4);
-        for (size_t k = 0; k < 4; k++) {
-            at[k] = k <= left ? (uint8_t)letters[bits >> (18 - 6 * k) & 63]
-                              : (uint8_t)'=';
-        }
+    /* OpenSSL counts in an int, and appends a NUL. */
+    const size_t part_max = (size_t)3 << 20;
+    while (b.size > 0) {
+        const size_t size = b.size < part_max ? b.size : part_max;
+        uint8_t *at = buf_reserve(to, size / 3 * 4 + 5);
+        (void)buf_extend(to, (size_t)EVP_EncodeBlock(at, b.data, (int)size));
+        b = bytes_after(b, size);
     }
 }
 
@@ -85,6 +82,8 @@ static int digit_of(uint8_t c)
                                   : -1;
 }
 
+/* OpenSSL's decoder takes neither the URL alphabet nor a text without padding,
+ * and does not say where an error is. */
 enum status base64_read(struct buf *to, struct bytes text, struct fault *reterr)
 {
     uint32_t bits = 0;

@@ -3,11 +3,13 @@
 #include "node/snapshot/restore.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "lib/base/dir.h"
 #include "lib/base/disk.h"
 #include "lib/base/file.h"
 #include "lib/base/must.h"
@@ -91,7 +93,7 @@ static enum status move_up(struct restore *r, struct fault *reterr)
         st = restore_finish(dir, reterr);
     }
     while (st != ST_OK && moved > 0) {
-        building_remove_tree(to[--moved]);
+        (void)tree_remove(AT_FDCWD, to[--moved]);
     }
     return st;
 }

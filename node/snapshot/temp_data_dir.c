@@ -142,8 +142,3 @@ enum status building_make_log(const struct building *b,
     wal_close(wal);
     return st;
 }
-
-void building_remove_tree(const char *path)
-{
-    (void)tree_remove(AT_FDCWD, path);
-}

@@ -41,6 +41,5 @@ enum status building_make_log(const struct building *b,
  * lost+found and DATA_DIR_RESTORING in it. Otherwise returns ST_EXISTS. */
 enum status building_check_free(const char *path,
                                 struct fault *reterr) MUST_USE;
-void building_remove_tree(const char *path);
 
 #endif

@@ -61,6 +61,14 @@ class Server:
 
 
 @test(limit=60)
+def a_wrapped_daemon_can_notify_its_service_manager(base):
+    with site_of(base) as site:
+        for words in (("lock", "/l", "--"), FENCE, REGISTER):
+            done = site.run(*words, "printenv", "NOTIFY_SOCKET", wrap=("env", "NOTIFY_SOCKET=%s/notify" % base))
+            expect_equal(os.fsdecode(done.stdout).strip(), base + "/notify", str(words))
+
+
+@test(limit=60)
 def a_command_inherits_ignored_signals_except_sigpipe(base):
     with site_of(base) as site:
         for words in (("lock", "/l", "--"), FENCE, REGISTER):
