@@ -31,7 +31,7 @@ END = "--- end of what it prints ---"
 
 SYSTEMCTL = r"""#!/bin/bash
 # systemctl [OPTION...] start|stop|restart|kill|disable [OPTION...] UNIT: as the unit does
-[[ $* != "enable --now keelfs" ]] || set -- start keelfs
+[[ $* != *"enable --now keelfs" ]] || set -- start keelfs
 words=() blocks=yes
 for word; do
     [[ $word == -* ]] || words+=("$word")
