@@ -17,6 +17,8 @@
 #include <unistd.h>
 
 #include "fs/control/vnode.h"
+#include "fs/core/access/closed.h"
+#include "fs/core/access/owners.h"
 #include "fs/core/listing.h"
 #include "fs/core/local.h"
 #include "fs/core/serialize.h"
@@ -241,6 +243,8 @@ static void forget_exited_strays(struct fs_recovery *r)
 void fs_checkpoint(struct fs *fs)
 {
     fs_feed_resume(fs);
+    fs_closed_follow(fs);
+    fs_owners_follow(fs);
     if (fs->journal == NULL) {
         return;
     }

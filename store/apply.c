@@ -14,6 +14,7 @@
 #include "store/mvcc/link_cost.h"
 #include "store/mvcc/links.h"
 #include "store/mvcc/steps.h"
+#include "store/owners.h"
 #include "store/quota/quota.h"
 #include "store/receipts.h"
 
@@ -174,6 +175,9 @@ enum status apply_command(struct store *s, const struct command *c,
         return ST_OK;
     case COMMAND_QUOTA:
         return quota_apply(s, &c->quota, &ret->status, reterr);
+    case COMMAND_OWNERS:
+        return store_set_record(s, STORE_OWNERS_RECORD,
+                                bytes_of(c->owners_by_name ? "1" : ""), reterr);
     case COMMAND_STAGE:
     case COMMAND_UNSTAGE:
         ret->status = staged_apply(s, c);

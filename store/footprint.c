@@ -106,6 +106,7 @@ static bool visit_command(struct visit *v, const struct store *s,
     case COMMAND_STAGE:
     case COMMAND_UNSTAGE:
     case COMMAND_BUDGET:
+    case COMMAND_OWNERS:
         return true;
     case COMMAND_AUTH:
         return c->auth.op == AUTH_LOGIN;

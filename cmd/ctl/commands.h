@@ -63,6 +63,9 @@ CTL_COMMAND(quota_set);
 CTL_COMMAND(quota_list);
 CTL_COMMAND(quota_remove);
 
+CTL_COMMAND(closed);
+CTL_FLAGS(closed);
+CTL_COMMAND(owners);
 CTL_COMMAND(history_budget);
 CTL_FLAGS(history_budget);
 

@@ -17,6 +17,7 @@
 #include "lib/base/dir.h"
 #include "lib/base/log.h"
 #include "lib/base/must.h"
+#include "lib/kv/auth.h"
 #include "node/node.h"
 #include "node/snapshot/restore.h"
 #include "node/snapshot/temp_data_dir.h"
@@ -172,6 +173,13 @@ enum status mounted_backup_open(struct loop *loop, const char *file,
 struct kv *mounted_backup_kv(struct mounted_backup *b)
 {
     return node_kv(b->node);
+}
+
+bool mounted_backup_has_authentication(struct mounted_backup *b)
+{
+    struct auth_facts facts;
+    auth_facts(node_auth(b->node), BYTES_NONE, &facts);
+    return facts.enabled;
 }
 
 void mounted_backup_free(struct mounted_backup *b)

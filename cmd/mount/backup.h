@@ -22,6 +22,7 @@ enum status mounted_backup_open(struct loop *loop, const char *file,
                                 void *arg, struct mounted_backup **ret,
                                 struct fault *reterr) MUST_USE;
 struct kv *mounted_backup_kv(struct mounted_backup *b);
+bool mounted_backup_has_authentication(struct mounted_backup *b);
 void mounted_backup_free(struct mounted_backup *b); /* accepts NULL */
 
 #endif

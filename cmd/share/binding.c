@@ -167,7 +167,7 @@ bool binding_is_root(const struct share_settings *s)
 static int fill(const struct share_settings *s, enum share_owners owners,
                 int fd)
 {
-    const int error = owners == OWNERS_NAMES ? owners_mark(fd) : 0;
+    const int error = owners_mark(fd, owners);
     const char *const words[] = {"cp", "-aT", s->directory, ".", NULL};
     return error != 0 || run_in(fd, words) ? error : EIO;
 }

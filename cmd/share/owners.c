@@ -28,12 +28,26 @@ enum share_owners owners_of(const char *source)
     return found;
 }
 
-int owners_mark(int directory_fd)
+/* A mount of 0.11.0 takes every mark for `names`, so a directory gets `numbers`
+ * only where the lack of a mark would not mean the same. */
+int owners_mark(int directory_fd, enum share_owners form)
 {
     char handle[32];
+    enum share_owners unmarked;
+    const int error = owners_read_default(directory_fd, &unmarked);
+    const char *value =
+        form == OWNERS_NAMES ? FS_OWNERS_VALUE : FS_OWNERS_NUMBERS;
     (void)snprintf(handle, sizeof handle, "/proc/self/fd/%d", directory_fd);
-    return setxattr(handle, FS_OWNERS_NAME, FS_OWNERS_VALUE,
-                    strlen(FS_OWNERS_VALUE), 0) == 0
+    if (error != 0) {
+        return error;
+    }
+    if (form == OWNERS_NUMBERS && unmarked == OWNERS_NUMBERS) {
+        return removexattr(handle, FS_OWNERS_NAME) == 0 || errno == ENODATA ||
+                       errno == EOPNOTSUPP
+                   ? 0
+                   : errno;
+    }
+    return setxattr(handle, FS_OWNERS_NAME, value, strlen(value), 0) == 0
                ? 0
                : errno;
 }
@@ -72,6 +86,10 @@ static int find_change(const struct conversion *c, const struct owned_file *f,
     enum share_owners mark = c->to;
     uint32_t stored[ACCOUNT_KINDS] = {0};
     int error = S_ISDIR(f->attr.st_mode) ? owners_read_mark(f->fd, &mark) : 0;
+    if (error == ENODATA) { /* names are always marked, for mounts of 0.11.0 */
+        mark = OWNERS_NUMBERS;
+        error = c->to == OWNERS_NUMBERS ? owners_read_default(f->fd, &mark) : 0;
+    }
     error = error == 0 ? owned_file_stored(f, stored) : error;
     *ret =
         (struct change){.of_mark = mark != c->to, .is_guess = error == ENODATA};
@@ -188,7 +206,7 @@ static void check_top(struct conversion *c)
                  " stores owners by name: remove its attribute " FS_OWNERS_NAME
                  " first");
     }
-    note_failure(c, "read the directories above", error);
+    note_failure(c, "read the directories above", error == ENODATA ? 0 : error);
 }
 
 static void survey(const char *source, enum share_owners to,
@@ -302,11 +320,8 @@ static int convert_file(struct owners_walk *w, const struct owned_file *f)
     struct conversion *c = container_of(w, struct conversion, walk);
     struct change change;
     int error = find_change(c, f, &change);
-    if (error == 0 && change.of_mark && c->to == OWNERS_NAMES) {
-        error = owners_mark(f->fd);
-    } else if (error == 0 && change.of_mark &&
-               removexattr(f->handle, FS_OWNERS_NAME) != 0) {
-        error = errno;
+    if (error == 0 && change.of_mark) {
+        error = owners_mark(f->fd, c->to);
     }
     if (error == 0 &&
         (change.of_owner[ACCOUNT_USER] || change.of_owner[ACCOUNT_GROUP])) {

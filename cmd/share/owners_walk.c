@@ -140,29 +140,44 @@ int owned_file_stored(const struct owned_file *f, uint32_t ret[ACCOUNT_KINDS])
     return 0;
 }
 
+/* Returns ENODATA if the directory lacks the attribute. */
+static int read_form(int fd, const char *name, enum share_owners *ret)
+{
+    char handle[32], value[16] = "";
+    (void)snprintf(handle, sizeof handle, "/proc/self/fd/%d", fd);
+    if (getxattr(handle, name, value, sizeof value - 1) < 0) {
+        return errno == EOPNOTSUPP ? ENODATA : errno;
+    }
+    *ret =
+        strcmp(value, FS_OWNERS_NUMBERS) == 0 ? OWNERS_NUMBERS : OWNERS_NAMES;
+    return 0;
+}
+
 int owners_read_mark(int fd, enum share_owners *ret)
 {
-    char handle[32];
-    (void)snprintf(handle, sizeof handle, "/proc/self/fd/%d", fd);
-    const int error = getxattr(handle, FS_OWNERS_NAME, NULL, 0) < 0 ? errno : 0;
-    *ret = error == 0 ? OWNERS_NAMES : OWNERS_NUMBERS;
-    return error == ENODATA || error == EOPNOTSUPP ? 0 : error;
+    return read_form(fd, FS_OWNERS_NAME, ret);
+}
+
+int owners_read_default(int fd, enum share_owners *ret)
+{
+    *ret = OWNERS_NUMBERS; /* before 0.12.0 */
+    const int error = read_form(fd, FS_DEFAULT_OWNERS_NAME, ret);
+    return error == ENODATA ? 0 : error;
 }
 
 int owners_read_inherited(int fd, enum share_owners *ret)
 {
     struct stat below, above;
-    int error = fstat(fd, &below) != 0 ? errno : 0;
+    int error = fstat(fd, &below) != 0 ? errno : ENODATA;
     int at = fd;
-    *ret = OWNERS_NUMBERS;
-    while (error == 0 && *ret == OWNERS_NUMBERS) {
+    while (error == ENODATA) {
         const int parent = openat(at, "..", O_PATH | O_DIRECTORY | O_CLOEXEC);
-        error = parent < 0 || fstat(parent, &above) != 0 ? errno : 0;
+        error = parent < 0 || fstat(parent, &above) != 0 ? errno : ENODATA;
         if (at != fd) {
             (void)close(at);
         }
         at = parent;
-        if (parent < 0 || error != 0 || above.st_dev != below.st_dev ||
+        if (parent < 0 || error != ENODATA || above.st_dev != below.st_dev ||
             above.st_ino == below.st_ino) {
             break;
         }
@@ -181,11 +196,11 @@ bool owners_read(const char *source, enum share_owners *ret)
     if (fd < 0) {
         return false;
     }
-    const bool is_read =
-        owners_read_mark(fd, ret) == 0 &&
-        (*ret == OWNERS_NAMES || owners_read_inherited(fd, ret) == 0);
+    int error = owners_read_mark(fd, ret);
+    error = error == ENODATA ? owners_read_inherited(fd, ret) : error;
+    error = error == ENODATA ? owners_read_default(fd, ret) : error;
     (void)close(fd);
-    return is_read;
+    return error == 0;
 }
 
 /* --- texts --- */

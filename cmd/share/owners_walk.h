@@ -33,7 +33,10 @@ int owners_open(const char *top);
 /* These two return 0 or an errno. Only regular files and directories on a mount
  * reveal their stored IDs, and the others get ENODATA. */
 int owned_file_stored(const struct owned_file *f, uint32_t ret[ACCOUNT_KINDS]);
+/* Returns ENODATA, and leaves *ret alone, if the directory has no mark. */
 int owners_read_mark(int fd, enum share_owners *ret);
+/* Reads the cluster's setting, which holds where no directory has a mark. */
+int owners_read_default(int fd, enum share_owners *ret);
 /* Like owners_read_mark(), for the directories above `fd` on its mount. */
 int owners_read_inherited(int fd, enum share_owners *ret);
 /* Like owners_of(), but returns false if the directory cannot be read. */

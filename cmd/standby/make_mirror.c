@@ -11,6 +11,8 @@
 #include "cmd/standby/follow.h"
 #include "cmd/standby/standby_checks.h"
 #include "lib/net/loop.h"
+#include "lib/proto/extension.h"
+#include "lib/proto/wire.h"
 
 const struct ctl_flag ctl_make_mirror_flags[] = {
     {"prefix", 0, CTL_TEXT, "",
@@ -96,6 +98,42 @@ static void examine_sites(bool is_standby)
     }
 }
 
+static bool stores_names(enum site site)
+{
+    Etcdserverpb__StatusResponse *r = site_status(site);
+    const bool by_name = r != NULL && strcmp(r->owners, "names") == 0;
+    site_free(r);
+    return by_name;
+}
+
+/* After a promotion, new files must get their owners as they did at the source.
+ * The setting is the whole cluster's, so a standby of a part leaves it alone.
+ */
+static void copy_owners_setting(void)
+{
+    const bool by_name = stores_names(SITE_SOURCE);
+    if (by_name == stores_names(SITE_DESTINATION)) {
+        return;
+    }
+    const struct bytes prefix = sites.prefix[SITE_DESTINATION];
+    const char *why = "it has room for keys of its own";
+    scoped_buf request = {0};
+    wire_add_number(&request, 1, by_name ? OWNERS_BY_NAME : OWNERS_BY_NUMBER);
+    void *response =
+        prefix.size == 0 || bytes_equal(prefix, bytes_of("/"))
+            ? site_try(SITE_DESTINATION, OWNERS_PATH, buf_bytes(&request),
+                       &etcdserverpb__compaction_response__descriptor, &why)
+            : NULL;
+    if (response == NULL) {
+        ctl_warn(
+            "the standby stores owners differently from the source, and was "
+            "not changed (%s): before a promotion, run 'keelfs owners %s' "
+            "there",
+            why, by_name ? "names" : "numbers");
+    }
+    site_free(response);
+}
+
 static int64_t copy_standby(void)
 {
     int64_t revision = 0;
@@ -148,6 +186,7 @@ int ctl_make_mirror(const struct args *a)
     }
     if (is_standby) {
         standby_begin(a);
+        copy_owners_setting();
     }
     report_timer = loop_timer_new(session_loop(), report, NULL);
     schedule_report();

@@ -9,6 +9,7 @@
 #include <string.h>
 #include <time.h>
 
+#include "fs/core/access/closed.h"
 #include "fs/core/path.h"
 #include "fs/core/quorum.h"
 #include "fs/lock/state.h"
@@ -186,6 +187,7 @@ static void add_status(const struct fs *fs, const struct kv_status *s,
     if (fs->options.host != NULL) {
         add(to, "version: %s", fs->options.host->version);
     }
+    fs_closed_describe(fs, to);
 }
 
 static void add_members(const struct kv_status *s, struct buf *to)

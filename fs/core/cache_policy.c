@@ -41,3 +41,8 @@ double fs_names_cache_s(const struct fs *fs)
 {
     return fs_names_may_stay(fs) ? fs_cache_s(fs) : 0.0;
 }
+
+bool fs_may_cache_attributes(const struct fs *fs)
+{
+    return fs->options.no_open || fs->cache_policy == FS_CACHES_UNTIL_REPLAYED;
+}

@@ -31,4 +31,7 @@ double fs_names_cache_s(const struct fs *fs);
  * no request in which to check the directory's search permission. */
 bool fs_names_may_stay(const struct fs *fs);
 
+/* Whether the kernel may keep attributes until the mount invalidates them. */
+bool fs_may_cache_attributes(const struct fs *fs);
+
 #endif

@@ -187,8 +187,9 @@ void fs_lookup_reply_directory(struct fs_call *c, struct fs_node *n)
     }
     /* An inotify watch reveals the names in the directory. Adding one sends the
      * mount no request but this LOOKUP, so the permission is checked here. */
-    const bool private = !fs->kernel_checks && !fs_may(fs, n, &c->who, X_OK) &&
-                         !fs_may(fs, n, &c->who, R_OK);
+    const bool private = !fs->kernel_checks &&
+                         !fs_may_indirectly(fs, n, &c->who, X_OK) &&
+                         !fs_may_indirectly(fs, n, &c->who, R_OK);
     /* `due` means that the kernel may have the directory under another name,
      * and would have to move its dentry. The evidence is a path walk that has
      * already failed, or a queued replay that will move the directory. For a

@@ -7,18 +7,38 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/magic.h>
 #include <pthread.h>
 #include <signal.h>
 #include <stdatomic.h>
 #include <stdlib.h>
+#include <sys/stat.h>
+#include <sys/statfs.h>
+#include <time.h>
 #include <unistd.h>
 
+#include "lib/base/clock.h"
 #include "lib/base/must.h"
 
 #define AWAIT_STEP_US 250
 #define AWAIT_STEPS   4000
 
+/* A further change within a tick of the clock could leave a file's ctime as it
+ * is. */
+#define SETTLED_NS (2 * SECOND_NS)
+#define FRESH_NS   SECOND_NS
+
+static const char *const paths[] = {"/etc/passwd", "/etc/group"};
+
+/* Identifies a version of a file. It is zeroed if the file is missing. */
+struct stamp {
+    uint64_t inode;
+    int64_t changed_ns;
+};
+
 struct reading {
+    struct stamp stamps[count_of(paths)]; /* from just before it */
+    int64_t began_ns; /* Unix time; 0 if the stamps prove nothing */
     struct accounts accounts;
     uint64_t ticket; /* the last one that was issued before it began */
     int error;
@@ -43,7 +63,33 @@ static void reading_free(struct reading *r)
     }
 }
 
+/* It sends no request to a file that is mounted there from FUSE or NFS. */
+static struct stamp stamp_of(const char *path)
+{
+    struct statx s;
+    if (statx(AT_FDCWD, path, AT_SYMLINK_NOFOLLOW | AT_STATX_DONT_SYNC,
+              STATX_INO | STATX_CTIME, &s) != 0) {
+        return (struct stamp){0};
+    }
+    return (struct stamp){s.stx_ino,
+                          s.stx_ctime.tv_sec * SECOND_NS + s.stx_ctime.tv_nsec};
+}
+
 /* --- the thread --- */
+
+/* The loop must not look a name up in a mount that it may be serving itself. */
+static void take_stamps(int directory, struct reading *r)
+{
+    struct statfs etc;
+    const int64_t now_ns = clock_ns(CLOCK_REALTIME);
+    bool are_proof =
+        fstatfs(directory, &etc) == 0 && etc.f_type != FUSE_SUPER_MAGIC;
+    for (size_t i = 0; i < count_of(paths); i++) {
+        r->stamps[i] = stamp_of(paths[i]);
+        are_proof &= r->stamps[i].changed_ns < now_ns - SETTLED_NS;
+    }
+    r->began_ns = are_proof ? now_ns : 0;
+}
 
 static int watch_directory(void)
 {
@@ -66,6 +112,7 @@ static void *thread_main(void *arg)
     while (!w->is_stopped) {
         struct reading *r = xcalloc(1, sizeof *r);
         r->ticket = w->requested;
+        take_stamps(directory, r);
         r->error = accounts_read(&r->accounts);
         reading_free(atomic_exchange(&w->newer, r));
         (void)sigwaitinfo(&wake, NULL);
@@ -133,6 +180,19 @@ const struct accounts *account_watch_get(struct account_watch *w)
         free(r);
     }
     return &w->last.accounts;
+}
+
+bool account_watch_is_current(struct account_watch *w)
+{
+    (void)account_watch_get(w);
+    const int64_t age_ns = clock_ns(CLOCK_REALTIME) - w->last.began_ns;
+    bool is_current = w->last.error == 0 && age_ns >= 0 && age_ns < FRESH_NS;
+    for (size_t i = 0; i < count_of(paths) && is_current; i++) {
+        const struct stamp now = stamp_of(paths[i]), then = w->last.stamps[i];
+        is_current =
+            now.inode == then.inode && now.changed_ns == then.changed_ns;
+    }
+    return is_current;
 }
 
 uint64_t account_watch_request(struct account_watch *w)

@@ -17,6 +17,11 @@ void account_watch_await(struct account_watch *w);
  * the first. They are valid until the next call of any function here. */
 const struct accounts *account_watch_get(struct account_watch *w);
 
+/* Whether a new reading would give the same accounts. It compares the files'
+ * attributes, but only just after a reading, while the kernel has them cached.
+ */
+bool account_watch_is_current(struct account_watch *w);
+
 /* Requests a reading, and returns its ticket, which is not 0. */
 uint64_t account_watch_request(struct account_watch *w);
 /* Returns EINPROGRESS until a reading that began after that request has ended,

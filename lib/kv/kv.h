@@ -301,6 +301,7 @@ struct kv_status {
                             is not known, now */
     bool patches;        /* kv_put.ranges is supported */
     bool edits;          /* kv_put.edit and kv_txn.id are supported */
+    bool owners_by_name; /* how mounts store owners where no directory says */
 
     int64_t leaderless_ms; /* while not writable: time since the last contact
                               with a leader; 0: not known */

@@ -237,6 +237,11 @@ static void budget(struct admin *a, struct admin_budget *call)
     replica_budget(upkeep_node(a)->replica, call);
 }
 
+static void owners(struct admin *a, struct admin_owners *call)
+{
+    replica_owners(upkeep_node(a)->replica, call);
+}
+
 static void quota(struct admin *a, struct admin_quota *call)
 {
     replica_quota(upkeep_node(a)->replica, call);
@@ -265,6 +270,7 @@ static const struct admin_ops ops = {
     .move_leader = upkeep_move_leader,
     .alarm = alarm,
     .budget = budget,
+    .owners = owners,
     .quota = quota,
     .hash = upkeep_hash,
     .defragment = upkeep_defragment,

@@ -31,7 +31,7 @@ def check(machine, expected):
 @contextlib.contextmanager
 def numeric_share(base):
     """Both machines have a local directory with a key of svc. The share is a copy of the first one's."""
-    with accounts.two_machines(base) as (one, two):
+    with accounts.two_machines(base, owners="numbers") as (one, two):
         for machine in (one, two):
             machine.app, local = machine.root + "/app", machine.root + ".local"
             os.makedirs(local + "/sub")
@@ -71,6 +71,18 @@ def a_conversion_changes_nothing_on_its_own_machine(base):
                          {(0, 0), (4242, 4242), (id_there, id_there)}, "the other machine's owners")
             expect_equal([call(two, "of", two.app + path) for path in ("", "/empty")], [form] * 2)
             expect_equal(call(one, "preview", one.app, form), "0\n", "what is left")
+
+
+@test(limit=60)
+def a_share_keeps_numbers_in_a_cluster_of_names(base):
+    with accounts.two_machines(base) as (one, two):
+        os.makedirs(one.root + "/app/sub")
+        make(one.root + "/app/sub/old", 961)
+        expect_equal(call(one, "of", one.root + "/app"), "names")
+        call(one, "convert", one.root + "/app", "numbers")
+        make(one.root + "/app/sub/new", 961)
+        expect_equal([owner(two.root + "/app/sub/" + name) for name in ("old", "new")], [(961, 961)] * 2)
+        expect_equal(call(two, "of", two.root + "/app/sub"), "numbers")
 
 
 @test(limit=60)

@@ -75,6 +75,7 @@ def rows() -> dict[str, tuple[str, Any]]:
         cluster + "MemberList": ("user", pb.MemberListRequest()),
         "keelfspb.Cluster/MemberChange": ("root", b""),
         "keelfspb.Maintenance/HistoryBudget": ("root", b""),
+        "keelfspb.Maintenance/Owners": ("root", b""),
         "keelfspb.Maintenance/Quota": ("root", b""),
         "keelfspb.Maintenance/Overview": ("root", b""),
         "keelfspb.Maintenance/Erase": ("root", b""),

@@ -19,7 +19,7 @@ from harness.tap import expect, expect_equal
 # Fields that differ between any two servers, or that only etcd 3.6 reports.
 OWN = {"cluster_id", "member_id", "raft_term", "leader", "dbSize", "raftIndex", "raftTerm",
        "raftAppliedIndex", "dbSizeInUse", "storageVersion", "dbSizeQuota", "downgradeInfo", "peerURLs", "clientURLs",
-       "hash", "extensions", "historyBudget", "historySince"}
+       "hash", "extensions", "historyBudget", "historySince", "owners"}
 
 
 def b64(text: str) -> str:

@@ -57,7 +57,7 @@ class Mount(remote.Remote):
 
 
 @contextlib.contextmanager
-def two_machines(base, options=""):
+def two_machines(base, options="", owners="names"):
     """Yields a member with the accounts ONE, and a remote mount with TWO. Each has `root` and `etc`.
 
     The calling process enters a mount namespace in which only the mounts below `base` propagate."""
@@ -75,6 +75,8 @@ def two_machines(base, options=""):
     two = Mount(base, one.endpoint, "two", TWO, options)
     with contextlib.closing(one), contextlib.closing(two):
         one.start()
+        subprocess.run([rig.keelfs(), "owners", owners, "--endpoints", one.endpoint, "--command-timeout=60s"],
+                       check=True, capture_output=True)
         two.start()
         yield one, two
 

@@ -1,7 +1,8 @@
 /* Owners by name.
  *
- * Below a directory that has the attribute FS_OWNERS_NAME (the *mark*), an
- * account is stored as its name ID (lib/kv/accounts.h). A mount shows a name ID
+ * An account is stored as its name ID (lib/kv/accounts.h) or as a number. The
+ * nearest directory with the attribute FS_OWNERS_NAME (the *mark*) decides, or
+ * else the cluster's setting. A mount shows a name ID
  * as that account's local ID wherever it finds one, and unchanged if the
  * machine lacks the account. Records hold stored IDs, and `struct stat` and
  * `struct fs_asker` hold local ones. */
@@ -11,16 +12,14 @@
 #include "fs/core/call.h"
 #include "lib/kv/accounts.h"
 
-/* Such attributes change with /etc/passwd, so the kernel may not keep them. */
-static inline bool fs_has_name_id(const struct fs_node *n)
-{
-    return is_name_id(n->record.uid) || is_name_id(n->record.gid);
-}
-
 void fs_owners_init(struct fs *fs);
 /* Reads the accounts, before the mount serves its first request. */
 void fs_owners_start(struct fs *fs);
+/* Keeps the owners in the kernel's cache current. Call it in each iteration of
+ * the event loop. */
+void fs_owners_follow(struct fs *fs);
 void fs_owners_free(struct fs *fs);
+bool fs_owners_default_to_names(struct fs *fs);
 
 /* --- reading --- */
 

@@ -5,8 +5,10 @@
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "fs/control/history.h"
+#include "fs/control/removals.h"
 #include "fs/core/listing.h"
 #include "tests/fs/rig.h"
 
@@ -309,5 +311,46 @@ TEST(history, a_log_is_closed_and_a_mount_ends_while_lines_wait)
     r.kv.hold = false;
     rig_end(&r);
     (void)log_with_waiting_lines(&h);
+    rig_end(&r);
+}
+
+static void remove_key(struct fs_removals *all, const char *key, uint32_t mode,
+                       int64_t revision)
+{
+    scoped_buf attrs = {0};
+    fs_record_write(&(struct fs_record){.given = FS_GIVEN_MODE, .mode = mode},
+                    &attrs);
+    const struct kv_item prev = {.key = bytes_of(key),
+                                 .attrs = buf_bytes(&attrs)};
+    fs_removals_add(
+        all, r.fs,
+        &(struct kv_event){.type = KV_EVENT_DELETE,
+                           .item = {.key = prev.key, .mod_revision = revision},
+                           .prev = &prev});
+}
+
+TEST(history, only_the_oldest_private_removals_are_forgotten)
+{
+    struct fs_removals all = {0};
+    const struct fs_reader stranger = {
+        .credentials = {.uid = 4242, .gid = 4242, .has_groups = true}};
+    rig_begin(&r, "");
+    const struct fs_removals_query q = {r.fs, &stranger, R_OK};
+    remove_key(&all, "/first", 0600, 2);
+    remove_key(&all, "/dir/", 0700, 3);
+    remove_key(&all, "/public", 0644, 4);
+    for (size_t i = 2; i < FS_REMOVALS_MAX; i++) {
+        remove_key(&all, "/other", 0600, 5);
+    }
+    EXPECT_INT(all.forgotten, 0);
+    EXPECT(fs_removals_deny(&all, &q, bytes_of("/first"), 1, 5));
+    EXPECT(!fs_removals_deny(&all, &q, bytes_of("/first"), 2, 5));
+    EXPECT(!fs_removals_deny(&all, &q, bytes_of("/public"), 1, 5));
+    remove_key(&all, "/last", 0600, 6);
+    EXPECT_INT(all.forgotten, 2);
+    EXPECT(fs_removals_deny(&all, &q, bytes_of("/dir/file"), 2, 6));
+    EXPECT(fs_removals_deny(&all, &q, bytes_of("/last"), 2, 6));
+    EXPECT(!fs_removals_deny(&all, &q, bytes_of("/last"), 2, 5));
+    fs_removals_clear(&all);
     rig_end(&r);
 }

@@ -93,16 +93,16 @@ TEST(hostile, another_version_is_told_which_are_spoken)
     struct scene s;
     scene_begin(&s, member_options(1));
     struct peer_hello hello = raw_hello(7, 1);
-    hello.version_min = 9;
-    hello.version_max = 10;
+    hello.version_min = 19;
+    hello.version_max = 20;
     struct buf b = {0};
     raw_greet(&b, &hello);
     struct raw_ending e = {.fd = raw_connect(s.a.port)};
     raw_send(e.fd, buf_bytes(&b));
     EXPECT(rig_run_ticking(&s.rig, is_closed, &e));
     const char *why = "incompatible peer protocol: the connecting member "
-                      "supports versions 9 to 10, but the listening member "
-                      "supports 8 to 8; upgrade the older member";
+                      "supports versions 19 to 20, but the listening member "
+                      "supports 8 to 9; upgrade the older member";
     struct peer_header header;
     struct peer_reject reject;
     EXPECT(e.said.size > PEER_HEADER_SIZE);

@@ -497,9 +497,38 @@ TEST(forward, a_format_starts_once_every_member_supports_it)
     for (unsigned version = REPLICA_FORMAT_MIN; version <= STORE_FORMAT_MAX;
          version++) {
         r.versions_behind = STORE_FORMAT_MAX - version;
-        EXPECT_INT(format_after_write(&r, "/a"), version);
+        EXPECT_INT(format_after_write(&r, "/a"), 8); /* 9 waits for `owners` */
     }
     r.versions_behind = STORE_FORMAT_MAX;
-    EXPECT_INT(replica_format(r.replica), STORE_FORMAT_MAX);
+    EXPECT_INT(replica_format(r.replica), 8);
+    rig_end(&r);
+}
+
+static void owners_done(struct kv_call *call)
+{
+    (void)call;
+}
+
+TEST(forward, the_setting_of_owners_waits_for_every_member)
+{
+    struct rig r;
+    struct admin_owners call = {.call.done = owners_done, .by_name = true};
+    begin(&r);
+    rig_elect(&r);
+    r.versions_behind = 1;
+    replica_owners(r.replica, &call);
+    EXPECT_INT(format_after_write(&r, "/a"), 8);
+    EXPECT_INT(call.call.status, ST_OLD_MEMBER);
+    r.versions_behind = 0;
+    call = (struct admin_owners){.call.done = owners_done, .by_name = true};
+    replica_owners(r.replica, &call);
+    rig_settle(&r);
+    rig_hear(&r, (struct raft_message){.type = RAFT_MSG_APPEND_RESPONSE,
+                                       .from = 8,
+                                       .term = raft_term(r.replica->raft),
+                                       .index = last_index(&r)});
+    rig_settle(&r);
+    EXPECT_INT(store_format(r.replica->store), 9);
+    EXPECT_INT(call.call.status, ST_OK);
     rig_end(&r);
 }

@@ -1,10 +1,12 @@
 #!/usr/bin/env python3
-"""Below a marked directory, a file has the same owner by name on machines whose IDs differ."""
+"""In a new cluster, and below a marked directory, a file has the same owner on machines whose IDs differ."""
 
 import contextlib
 import json
 import os
+import re
 import subprocess
+import time
 
 from harness import accounts, handover, remote, rig, tap
 from harness.accounts import MARK, make, name_id, owner, shell, stored
@@ -13,12 +15,13 @@ from harness.calls import errno_of, in_child, join, put, read, revision
 from harness.tap import expect, expect_equal, test
 
 SVC = name_id("svc")
+DEFAULT = "user.keelfs.default_owners"
 
 
 @contextlib.contextmanager
 def share(base, options=""):
-    """Yields the two machines, with the marked directory /app that all may write to."""
-    with accounts.two_machines(base, options) as (one, two):
+    """Yields the two machines, with the marked directory /app that all may write to, in a cluster of numbers."""
+    with accounts.two_machines(base, options, "numbers") as (one, two):
         os.mkdir(one.root + "/app")
         os.chmod(one.root + "/app", 0o777)
         os.setxattr(one.root + "/app", MARK, b"names")
@@ -47,6 +50,59 @@ def link_unnamed(directory, path, uid=None):
         os.link("/proc/self/fd/%d" % fd, path, src_dir_fd=fd, follow_symlinks=True)
     finally:
         os.close(fd)
+
+
+@test(limit=90)
+def a_new_cluster_stores_names_except_below_a_mark(base):
+    with accounts.two_machines(base) as (one, two):
+        expect_equal((keelfs(one, one, "owners"), keelfs(one, one, "get", "", "--prefix")), ("owners: names\n", ""))
+        make(two.root + "/key", 962)
+        os.mkdir(one.root + "/db")
+        os.setxattr(one.root + "/db", MARK, b"numbers")
+        os.makedirs(one.root + "/db/sub/named")
+        os.setxattr(one.root + "/db/sub/named", MARK, b"names")
+        make(one.root + "/db/sub/named/key", 961)
+        with third(base, one.endpoint, "confined", ",prefix=/db/sub/") as confined:
+            make(confined.root + "/data", 962)
+        expect_equal([owner(one.root + name)[0] for name in ("/key", "/db/sub/data", "/db/sub/named/key")], [961, 962, 961])
+        expect_equal(errno_of(os.rename, one.root + "/key", one.root + "/db/key"), "EXDEV")
+
+
+@test(limit=90)
+def an_account_that_takes_an_id_over_gets_its_own_name(base):
+    """The mount skips reading files that have been unchanged for a while."""
+    with accounts.two_machines(base) as (one, _):
+        tap.wait_until(lambda: time.time() > os.stat(one.etc.path + "/passwd").st_ctime + 2.1, 30, "old files")
+        for name in ("first", "second"):
+            make(one.root + "/" + name, 961)
+        one.etc.ids.pop("svc")
+        one.etc.add(heir=961)
+        make(one.root + "/third", 961)
+        expect_equal([stored(one.root + "/" + name)[0] for name in ("second", "third")], [SVC, name_id("heir")])
+
+
+@test(limit=120)
+def the_setting_reaches_mounts_snapshots_and_standbys(base):
+    with accounts.two_machines(base, owners="numbers") as (one, two):
+        make(one.root + "/key", 961)
+        os.mkdir(base + "/site")
+        with contextlib.closing(remote.Server(base + "/site")) as site:
+            site.start()
+            mirror = rig.Process([rig.keelfs(), "make-mirror", "--standby", "--endpoints", one.endpoint, site.endpoint],
+                                 stdout=subprocess.DEVNULL, preexec_fn=rig.die_with_parent)
+            tap.wait_until(lambda: keelfs(one, site, "owners") == "owners: numbers\n", 30, "the standby's setting")
+            mirror.kill()
+            mirror.wait()
+        for form in ("numbers", "names"):
+            keelfs(one, one, "owners", form)
+            for flags in ((), ("--compact",)):
+                keelfs(one, one, "snapshot", "save", "--force", base + "/backup", *flags)
+                with third(base, base + "/backup", "saved-%s%d" % (form, len(flags))) as backup:
+                    expect_equal(os.getxattr(backup.root, DEFAULT), form.encode(), "the snapshot's setting")
+        tap.wait_until(lambda: os.getxattr(two.root, DEFAULT) == b"names", 60, "the remote mount's setting")
+        manual = open(os.path.dirname(__file__) + "/../../../docs/reference/FILESYSTEM.md").read()
+        subprocess.run(re.search("^find /cluster .*", manual, re.M)[0].replace("/cluster", one.root), shell=True, check=True)
+        expect_equal(owner(two.root + "/key"), (962, 962), "the owner after the manual's conversion")
 
 
 @test(limit=60)
@@ -144,7 +200,7 @@ def a_missing_account_gets_its_file_once_it_exists(base):
 @test(limit=60)
 def a_mark_applies_to_directories_that_other_machines_hold_open(base):
     """A share is a bind mount, so no path walk passes the directories above it."""
-    with accounts.two_machines(base) as (one, two):
+    with accounts.two_machines(base, owners="numbers") as (one, two):
         for number, (marker, writer) in enumerate(((one, two), (two, one))):
             top, uid = "/top%d" % number, writer.etc.ids["svc"]
             os.makedirs(marker.root + top + "/sub")

@@ -177,10 +177,10 @@ def diff_names_changes_that_a_patch_cannot_express(base):
     with served(base) as (server, (root, _)):
         shell("mkdir -m 755 d; echo 1 >f; echo 1 >p; printf 'a\\0' >binary; echo 1 >touched", root)
         before = calls.revision(root)
-        shell("chmod 700 d; chown 7:8 f; mkfifo -m 644 q; mv q p; printf 'b\\0' >binary; touch touched", root)
+        shell("chmod 700 d; chown 4007:4008 f; mkfifo -m 644 q; mv q p; printf 'b\\0' >binary; touch touched", root)
         os.setxattr(root + "/f", "user.a", b"1")
         text = run(server, "diff", before, "/").stdout
-        for line in ("# /d/: mode changed from 0755 to 0700", "# /f: owner changed from 0:0 to 7:8", "Binary files differ",
+        for line in ("# /d/: mode changed from 0755 to 0700", "# /f: owner changed from 0:0 to 4007:4008", "Binary files differ",
                      "# /f: extended attributes changed", "# /p: type changed from file to fifo"):
             expect(line in text.splitlines(), "'%s' is not in:\n%s" % (line, text))
         expect("touched" not in text and "\0" not in text, text)

@@ -60,7 +60,7 @@ def each_kind_is_enabled_once_and_disabled_again(_):
             prints(m, "keelfs disable " + words, "is already disabled")
         m.say("! systemctl is-active app keelfs-{leader,register}@app keelfs-render@pool")
         expect_equal(m.must("find /etc/systemd/system/*.wants /etc/keelfs -name 'keelfs-*@*' -o -name app.env -o -name pool.env; "
-                            "keelfs get --prefix /pool/").strip(), "", "what remains")
+                            "keelfs get --prefix /pool/").strip(), "/pool/", "what remains besides the directory")
 
 
 @in_the_soak

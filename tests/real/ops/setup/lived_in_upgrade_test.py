@@ -21,7 +21,8 @@ tap.TESTS.clear()  # those of the imported files
 
 def install_packages(paths, m):
     package_test.copy_packages(m, *paths)
-    say(m, "apt-get install -qy --allow-downgrades /tmp/new/*.deb && rm -r /tmp/new")
+    if "Then confirm with" in say(m, "apt-get install -qy --allow-downgrades /tmp/new/*.deb 2>&1 && rm -r /tmp/new"):
+        say(m, "systemctl try-restart keelfs keelfs-mount 'keelfs-agent@*' 'keelfs-render@*' keelfs-report")
 
 
 def install_program(path, m):

@@ -410,14 +410,15 @@ def modes_owners_and_links_are_shown_and_survive_an_edit(b: Browser, s: Server) 
         os.mkdir(folder, 0o750)
         with open(folder + "/conf", "w") as file:
             file.write("old")
-        os.chown(folder + "/conf", 33, 44)
+        os.chown(folder + "/conf", 4033, 4044)
         os.chmod(folder + "/conf", 0o2640)
         os.symlink("conf", folder + "/link")
-        os.lchown(folder + "/link", 5, 6)
+        os.lchown(folder + "/link", 4005, 4006)
         os.mkfifo(folder + "/pipe", 0o600)
         before = {name: os.lstat(folder + "/" + name) for name in ("conf", "link", "pipe")}
         b.open(own.url + "/ui/#/folder//etc/")
-        b.sees("Directory, mode 0750", "link → conf", "33:44", "5:6", *(stat.filemode(x.st_mode) for x in before.values()))
+        b.sees("Directory, mode 0750", "link → conf", "4033:4044", "4005:4006",
+               *(stat.filemode(x.st_mode) for x in before.values()))
 
         def edit(name: str, label: str, text: str) -> None:
             key_page(b, own, "/etc/" + name)
@@ -426,11 +427,11 @@ def modes_owners_and_links_are_shown_and_survive_an_edit(b: Browser, s: Server) 
             b.click("Save")
 
         edit("conf", "New value", "new")
-        b.sees("Saved as revision", "File, mode 2640 (-rw-r-S---), owner 33:44")
+        b.sees("Saved as revision", "File, mode 2640 (-rw-r-S---), owner 4033:4044")
         edit("link", "New link target", "")
         b.sees("A link target must have 1 to 4095 bytes")
         edit("link", "New link target", "../elsewhere")
-        b.sees("Saved as revision", "Symbolic link, owner 5:6", "→ ../elsewhere")
+        b.sees("Saved as revision", "Symbolic link, owner 4005:4006", "→ ../elsewhere")
         expect_equal((own.get("/etc/conf"), os.readlink(folder + "/link")), ("new", "../elsewhere"), "the edits")
         for name, old in before.items():
             new = os.lstat(folder + "/" + name)

@@ -1,0 +1,191 @@
+#include "fs/core/access/closed.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "fs/core/cache_policy.h"
+#include "lib/base/quote.h"
+#include "lib/base/text.h"
+#include "lib/kv/auth.h"
+
+/* Limits what a user can add to the log and the status by walking the tree. */
+#define REFUSALS_MAX 16
+
+struct refusal {
+    struct buf key;
+    bool is_directory;
+};
+
+struct fs_closed {
+    struct refusal refusals[REFUSALS_MAX];
+    size_t count;
+    size_t logged; /* so many of the first ones */
+    /* What the kernel's cached modes show. A previous process may have set
+     * them. */
+    enum { SHOWN_UNKNOWN, SHOWN_OPEN, SHOWN_CLOSED } shown;
+};
+
+void fs_closed_init(struct fs *fs)
+{
+    fs->closed = xcalloc(1, sizeof *fs->closed);
+}
+
+void fs_closed_free(struct fs *fs)
+{
+    for (size_t i = 0; i < fs->closed->count; i++) {
+        buf_fini(&fs->closed->refusals[i].key);
+    }
+    free(fs->closed);
+}
+
+/* --- the rule --- */
+
+/* The mode of the store's root does not count, because `rsync -a` and `tar` set
+ * it in passing. */
+static bool has_opened_prefix(const struct fs *fs)
+{
+    return fs->prefix.size > 1 && fs->root != NULL &&
+           (fs->root->record.given & FS_GIVEN_MODE) != 0;
+}
+
+static bool closes_entries(const struct fs *fs)
+{
+    struct auth_facts facts = {.enabled = fs->options.has_credential};
+    if (fs->options.auth != NULL) {
+        auth_facts(fs->options.auth, BYTES_NONE, &facts);
+    }
+    /* Stock etcd cannot store the mode that would open an entry. */
+    return facts.enabled && !fs->plain && !has_opened_prefix(fs);
+}
+
+/* Whether it has no stored mode, and is in the mount's root or in %root. */
+static bool may_close(const struct fs *fs, const struct fs_node *n,
+                      struct bytes key)
+{
+    if ((n->record.given & FS_GIVEN_MODE) != 0 ||
+        !fs_options_may_close(&fs->options, n->directory)) {
+        return false;
+    }
+    const struct bytes prefix = buf_bytes(&fs->prefix);
+    const struct bytes name =
+        bytes_after(key, bytes_starts_with(key, prefix) ? prefix.size : 0);
+    const uint8_t *slash =
+        name.size > 0 ? memchr(name.data, '/', name.size) : NULL;
+    return n->directory ? slash != NULL && slash == &name.data[name.size - 1]
+                        : slash == NULL && key.size > 0;
+}
+
+bool fs_is_closed_at(const struct fs *fs, const struct fs_node *n,
+                     struct bytes key)
+{
+    return may_close(fs, n, key) && closes_entries(fs);
+}
+
+bool fs_is_closed(const struct fs *fs, const struct fs_node *n)
+{
+    return n != NULL && fs_is_closed_at(fs, n, fs_node_key(n));
+}
+
+void fs_closed_follow(struct fs *fs)
+{
+    if (!fs_may_cache_attributes(fs) || fs->mount_point == NULL) {
+        return;
+    }
+    const bool closes = closes_entries(fs);
+    if (fs->closed->shown == (closes ? SHOWN_CLOSED : SHOWN_OPEN)) {
+        return;
+    }
+    const bool may_show_closed = fs->closed->shown == SHOWN_CLOSED;
+    fs->closed->shown = closes ? SHOWN_CLOSED : SHOWN_OPEN;
+    for (struct omap_node *at = omap_first(&fs->nodes_by_key);
+         at != NULL && (closes || may_show_closed); at = omap_next(at)) {
+        const struct fs_node *n = container_of(at, struct fs_node, by_key);
+        if (may_close(fs, n, fs_node_key(n))) {
+            fs_node_invalidate(fs, n);
+        }
+    }
+}
+
+/* --- refusals --- */
+
+void fs_closed_note_refusal(const struct fs *fs, const struct fs_node *n)
+{
+    struct fs_closed *all = fs->closed;
+    if (all->count == REFUSALS_MAX || !fs_is_closed(fs, n)) {
+        return;
+    }
+    for (size_t i = 0; i < all->count; i++) {
+        if (bytes_equal(buf_bytes(&all->refusals[i].key), fs_node_key(n))) {
+            return;
+        }
+    }
+    struct refusal *r = &all->refusals[all->count++];
+    *r = (struct refusal){.is_directory = n->directory};
+    buf_append(&r->key, fs_node_key(n));
+}
+
+void fs_closed_note_getattr(fuse_req_t req, const struct fs_node *n)
+{
+    const struct fs *fs = fuse_req_userdata(req);
+    const uid_t uid = fuse_req_ctx(req)->uid;
+    if ((fs->kernel_checks || fs->options.no_open) && uid != 0 &&
+        uid != fs->options.uid) {
+        fs_closed_note_refusal(fs, n);
+    }
+}
+
+/* Appends "KEY: chmod MODE PATH". */
+static void describe(const struct fs *fs, const struct refusal *r,
+                     struct buf *to)
+{
+    const struct bytes key = buf_bytes(&r->key);
+    const bool has_prefix = bytes_starts_with(key, buf_bytes(&fs->prefix));
+    scoped_buf path = {0}, word = {0};
+    buf_printf(&path, "%s/%s", fs->mount_point != NULL ? fs->mount_point : ".",
+               has_prefix ? "" : "%root/");
+    buf_append(&path, bytes_after(key, has_prefix ? fs->prefix.size : 0));
+    quote_shell_word(&word, buf_text(&path));
+    quote_put(to, key, QUOTE_LINE);
+    buf_printf(to, FS_CLOSED_REMEDY "%s ", r->is_directory ? "755" : "644");
+    quote_put(to, buf_bytes(&word), QUOTE_LINE);
+}
+
+bool fs_take_closed_refusal(struct fs *fs, struct buf *to)
+{
+    struct fs_closed *all = fs->closed;
+    if (all->logged == all->count) {
+        return false;
+    }
+    describe(fs, &all->refusals[all->logged++], to);
+    return true;
+}
+
+static bool is_still_closed(const struct fs *fs, const struct refusal *r)
+{
+    struct kv_item item;
+    struct fs_node n = {.directory = r->is_directory};
+    if (!kv_peek(fs->kv, buf_bytes(&r->key), &item)) {
+        return false;
+    }
+    fs_record_of_item(&item, &n.record);
+    return fs_is_closed_at(fs, &n, buf_bytes(&r->key));
+}
+
+/* An entry that has been opened or deleted makes room for another. */
+void fs_closed_describe(const struct fs *fs, struct buf *to)
+{
+    struct fs_closed *all = fs->closed;
+    for (size_t i = 0; i < all->logged;) {
+        struct refusal *r = &all->refusals[i];
+        if (is_still_closed(fs, r)) {
+            buf_puts(to, FS_CLOSED_FIELD);
+            describe(fs, r, to);
+            buf_puts(to, "\n");
+            i++;
+        } else {
+            buf_fini(&r->key);
+            all->logged--;
+            memmove(r, r + 1, (--all->count - i) * sizeof *r);
+        }
+    }
+}

@@ -1,0 +1,34 @@
+/* Closed entries.
+ *
+ * With authentication, roles keep local users from the keys of applications, so
+ * a mount must not show those keys to all. An entry of the mount's root that
+ * has no stored mode is therefore *closed*: only the mount's owner may use it.
+ * That protects everything below it, so no other mode depends on a directory's.
+ */
+#ifndef FS_CORE_ACCESS_CLOSED_H
+#define FS_CORE_ACCESS_CLOSED_H
+
+#include "fs/core/call.h"
+
+void fs_closed_init(struct fs *fs);
+void fs_closed_free(struct fs *fs);
+
+/* `key` is the node's, which need not be in the table. */
+bool fs_is_closed_at(const struct fs *fs, const struct fs_node *n,
+                     struct bytes key);
+/* `n` may be NULL. */
+bool fs_is_closed(const struct fs *fs, const struct fs_node *n);
+
+/* Notes that a user was not allowed to read or search `n`, if it is closed. */
+void fs_closed_note_refusal(const struct fs *fs, const struct fs_node *n);
+/* The same for a GETATTR, where the kernel checks modes: it requests the
+ * attributes again before it refuses a user. */
+void fs_closed_note_getattr(fuse_req_t req, const struct fs_node *n);
+/* Appends a line of .keelfs/status for each entry that has refused a user. */
+void fs_closed_describe(const struct fs *fs, struct buf *to);
+
+/* Invalidates the kernel's modes if entries have closed or opened although no
+ * key of theirs has changed. Call it in each iteration of the event loop. */
+void fs_closed_follow(struct fs *fs);
+
+#endif

@@ -1,0 +1,224 @@
+#!/usr/bin/env python3
+"""With authentication, other local users cannot read what applications store (docs/operations/SECURITY.md)."""
+
+import contextlib
+import os
+import pathlib
+import subprocess
+
+from harness import calls, handover, remote, rig, tap
+from harness.calls import errno_of
+from harness.tap import expect, expect_equal, test
+
+ROOT = ("--user", "root:secret")
+
+
+class Site:
+    """A member with the mount `root`."""
+
+    def __init__(self, base, stack, options):
+        self.base, self.stack, self.root = base, stack, base + "/own"
+        self.server = stack.enter_context(contextlib.closing(remote.Server(base, arguments=options)))
+        self.server.mounts = [self.root]
+        os.mkdir(self.root)
+        self.server.start()
+        self.login = ()
+
+    def command(self, *words, login=None):
+        return [rig.keelfs(), "--endpoints", self.server.endpoint, "--command-timeout=60s", *(login or self.login), *words]
+
+    def run(self, *words, status=0, login=None, **more):
+        done = subprocess.run(self.command(*words, login=login), capture_output=True, text=True, umask=0o022, **more)
+        expect_equal(done.returncode, status, "exit status of %s\n%s%s" % (words, done.stdout, done.stderr))
+        return done.stdout + done.stderr
+
+    def protect(self):
+        for words in ("user add root:secret", "user grant-role root root", "auth enable"):
+            self.run(*words.split())
+        self.login = ROOT
+
+    def put(self, *keys, flags=()):
+        for key in keys:
+            self.run("put", key, "value", *flags)
+
+    def lease(self):
+        return "--lease", self.run("lease", "grant", "3600").split()[1]
+
+    def mount(self, name, options="", source=None):
+        mount = remote.Remote(self.base, source or self.server.endpoint, name, rig.PATIENT + ",allow_other" + options,
+                              () if source else ROOT)
+        self.stack.enter_context(contextlib.closing(mount)).start()
+        return mount.root
+
+    def register(self, key):
+        process = subprocess.Popen(self.command("register", key, "value", "--ttl=600"), stderr=subprocess.PIPE, text=True)
+        self.stack.callback(process.communicate)
+        self.stack.callback(process.kill)
+        said = ""
+        while "registered" not in said:
+            line = process.stderr.readline()
+            expect(line, "register has ended: " + said)
+            said += line
+        return said
+
+
+@contextlib.contextmanager
+def site_of(base, *options, is_protected=True):
+    rig.need_root("becoming another user")
+    os.chmod(base, 0o755)
+    with contextlib.ExitStack() as stack:
+        site = Site(base, stack, options)
+        if is_protected:
+            site.protect()
+        yield site
+
+
+def may_read(path):
+    return subprocess.run(["cat", path], user=65534, group=65534, extra_groups=[], capture_output=True).returncode == 0
+
+
+def mode(path):
+    return os.stat(path).st_mode & 0o777
+
+
+@test(limit=120)
+def an_entry_without_a_mode_is_private_until_a_chmod(base):
+    with site_of(base) as s:
+        s.put("/app/db/password", "/file", "bare")
+        names = "/app/db/password", "/file", "/%root/bare"
+        roots = [s.root, s.mount("strict"), s.mount("cached", ",consistency=serializable"), s.mount("noopen", ",noopen")]
+        past = "/.keelfs/at/%d" % calls.revision(s.root)
+        os.chmod(s.root, 0o755)  # as `rsync -a` does
+        os.utime(s.root + "/app")
+        for root in roots + [s.root + past]:
+            expect_equal([name for name in names if may_read(root + name)], [], root)
+            expect_equal([mode(root + name) for name in ("/app", "/app/db", "/file")], [0o700, 0o755, 0o600], root)
+        expect_equal(s.run("closed"), "/app/\n/file\nbare\n")
+        os.chmod(s.root + "/app", 0o755)
+        s.put("/app/new/key")
+        for root in roots:
+            tap.wait_until(lambda: may_read(root + "/app/new/key"), 30, "the opened prefix on " + root)
+        expect_equal(s.run("closed"), "/file\nbare\n")
+
+
+@test(limit=60)
+def a_refusal_is_named_with_its_remedy(base):
+    with site_of(base) as s:
+        s.put("/my app/key", "/listed/key")
+        subprocess.run(["ls", "-l", s.root], user=65534, check=True, capture_output=True)
+        line = "/my app/: chmod 755 '%s/my app/'\n" % s.root
+        for _ in range(2):
+            expect(not may_read(s.root + "/my app/key"), "the key is readable")
+        tap.wait_until(lambda: line in s.server.output(), 30, "the line in the log")
+        expect_equal(s.server.output().count("refused a user"), 1, "lines in the log")
+        expect(("refused: " + line).encode() in calls.read(s.root + "/.keelfs/status"), "the status lacks the entry")
+        os.chmod(s.root + "/my app", 0o755)
+        expect(b"refused" not in calls.read(s.root + "/.keelfs/status"), "the status names an open entry")
+
+
+@test(limit=60)
+def cached_modes_follow_authentication(base):
+    with site_of(base, "--mount-options", "allow_other,consistency=serializable", is_protected=False) as s:
+        s.put("/app/key")
+        expect(may_read(s.root + "/app/key"), "a key is private without authentication")
+        s.protect()
+        tap.wait_until(lambda: not may_read(s.root + "/app/key"), 30, "the refusal")
+        tap.wait_until(lambda: "/app/: chmod 755" in s.server.output(), 30, "the line in the log")
+        handover.hand_over(s.server)
+        expect(not may_read(s.root + "/app/key"), "a reload has opened the key")
+        s.run("auth", "disable")
+        tap.wait_until(lambda: may_read(s.root + "/app/key"), 30, "the key without authentication")
+
+
+@test(limit=90)
+def a_prefix_is_opened_by_its_own_mode_or_by_options(base):
+    with site_of(base) as s:
+        s.put("/app/key")
+        roots = [s.mount("strict", ",prefix=/app/"), s.mount("cached", ",prefix=/app/,consistency=serializable")]
+        expect_equal([may_read(root + "/key") for root in roots], [False, False])
+        expect(may_read(s.mount("given", ",prefix=/app/,fmode=0644") + "/key"), "fmode= does not apply")
+        expect(not may_read(s.mount("directories", ",prefix=/app/,dmode=0755") + "/key"), "dmode= opens a file")
+        os.chmod(s.root + "/app", 0o755)
+        for root in roots:
+            tap.wait_until(lambda: may_read(root + "/key"), 30, "the opened prefix on " + root)
+
+
+@test(limit=90)
+def no_move_removal_or_backup_opens_an_entry(base):
+    with site_of(base) as s:
+        s.put("/app/key", "/file", "/gone/key")
+        past = "%s/.keelfs/at/%d" % (s.root, calls.revision(s.root))
+        s.run("snapshot", "save", base + "/backup")
+        os.mkdir(s.root + "/open")
+        for call, name in ((os.rename, "/app"), (os.rename, "/file"), (os.link, "/file")):
+            expect_equal(errno_of(call, s.root + name, s.root + "/open" + name), "EXDEV")
+        os.rename(s.root + "/file", s.root + "/renamed")
+        subprocess.run("mv app renamed open/", shell=True, cwd=s.root, check=True)
+        s.run("del", "--prefix", "/gone/")
+        paths = s.root + "/open/app/key", s.root + "/open/renamed", past + "/gone/key", past + "/file"
+        expect_equal([path for path in paths if may_read(path)], [])
+        expect_equal(mode(s.mount("saved", source=base + "/backup") + "/app"), 0o700, "the mode in the backup")
+
+
+@test(limit=90)
+def registrations_are_readable_but_open_no_other_key(base):
+    with site_of(base) as s:
+        s.put("/services/web/earlier", flags=s.lease())
+        s.put("/mixed/password")
+        for key in ("/services/web/n1", "/flat/n1", "/n1"):
+            expect("chmod" not in s.register(key), "a warning for " + key)
+            expect(may_read(s.root + key), key + " is private")
+        expect(may_read(s.root + "/services/web/earlier"), "an earlier registration is private")
+        expect(may_read(s.mount("web", ",prefix=/services/web/") + "/n1"), "it is private on a mount of its directory")
+        expect("/mixed/ also has other keys" in s.register("/mixed/n1"), "no warning")
+        expect(not may_read(s.root + "/mixed/password"), "a registration has opened a password")
+
+
+@test(limit=90)
+def render_treats_a_closed_entry_as_private(base):
+    with site_of(base) as s:
+        s.put("/app/env/password")
+        for words in ("role add app", "role grant-permission app read /app/env/ --prefix", "user add app:x",
+                      "user grant-role app app"):
+            s.run(*words.split())
+        for number, (prefix, login) in enumerate((("/app/env/", ROOT), ("/", ROOT), ("/app/env/", ("--user", "app:x")))):
+            file = pathlib.Path("%s/file%d" % (base, number))
+            render = "render", prefix, "--to", str(file), "--each", "{value}", "--once"
+            s.run(*render, login=login)
+            expect_equal((mode(file), file.read_text()), (0o600, "value\n"), "a new file")
+            file.write_text("old")
+            file.chmod(0o644)
+            expect("is private" in s.run(*render, login=login, status=1), "no reason")
+            expect_equal(file.read_text(), "old")
+        for directory in ("/app", "/app/env"):
+            os.chmod(s.root + directory, 0o755)
+        for prefix, login in (("/app/env/", ROOT), ("/", ROOT), ("/app/env/", ("--user", "app:x"))):
+            s.run("render", prefix, "--to", base + "/public", "--each", "{value}", "--once", login=login)
+            expect_equal(mode(base + "/public"), 0o644, "the file of opened keys")
+
+
+@test(limit=90)
+def an_upgrade_waits_while_entries_would_close(base):
+    """A directory stands in for the mount of the previous release."""
+    with site_of(base) as s:
+        old, settings = pathlib.Path(base + "/old/.keelfs"), pathlib.Path(base + "/machine/etc/default/keelfs")
+        for directory in (old, settings.parent):
+            directory.mkdir(parents=True)
+        settings.write_text("KEELFS_MOUNT=%s\n" % old.parent)
+        (old / "status").write_text("version: 0.11.0\n")
+
+        def check(status, **more):
+            return s.run("closed", "--before-restart", status=status, env={"KEELFS_ROOT": base + "/machine",
+                                                                           "PATH": os.environ["PATH"]}, **more)
+        s.put("/services/web/n1", flags=s.lease())
+        expect_equal(check(0), "")
+        expect(may_read(s.root + "/services/web/n1"), "the registration is private")
+        s.put("/app/key", "/file")
+        expect("\n  chmod 755 {0}/app/\n  chmod 644 {0}/file\n".format(old.parent) in check(1), "the list")
+        expect("cannot be listed" in check(1, login=("--user", "root:wrong")), "no reason")
+        (old / "status").write_text("version: 0.12.0\n")
+        expect_equal(check(0), "", "after the restart")
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, lambda options: rig.NoNode())
