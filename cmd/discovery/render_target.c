@@ -106,12 +106,43 @@ static int read_file(const struct update *u, struct buf *to, size_t size_max)
     return error;
 }
 
+/* Whether all users may enter the directory, and those above it. */
+static bool all_may_enter(int directory)
+{
+    char path[PATH_MAX];
+    struct stat s;
+    if (!safe_path_of(directory, path)) {
+        return true;
+    }
+    for (; path[0] == '/'; *strrchr(path, '/') = '\0') {
+        if (stat(path, &s) == 0 && (s.st_mode & S_IXOTH) == 0) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* A deleted file comes back with its last mode. `mode` is 0 if it had none. */
+static enum target_readers readers_of(const struct update *u, mode_t mode)
+{
+    const bool is_restricted = mode != 0 && (mode & S_IROTH) == 0;
+    return is_restricted || !all_may_enter(u->directory) ? TARGET_PRIVATE
+           : mode != 0                                   ? TARGET_PUBLIC
+                                                         : TARGET_NEW;
+}
+
 static enum status write_new(const struct update *u, struct bytes contents,
                              struct fault *reterr)
 {
     const struct file_access *access = &u->target->access;
     scoped_buf start = {0};
     const int error = read_file(u, &start, 0);
+    const struct file_access own = {
+        .mode = 0600, .uid = geteuid(), .gid = getegid()};
+    if (u->target->is_private &&
+        readers_of(u, access->mode) != TARGET_PRIVATE) {
+        access = &own;
+    }
     errno = error != 0 && error != ENOENT
                 ? error
                 : file_create(u->directory, u->new_name, contents,
@@ -200,6 +231,20 @@ static void end(const struct update *u)
     if (u->directory >= 0) {
         (void)close(u->directory);
     }
+}
+
+enum target_readers target_readers(const struct target *t)
+{
+    struct target copy = *t;
+    struct update u = {.target = &copy, .directory = -1, .lock = -1};
+    /* If the path does not resolve, the update will fail too. */
+    const enum target_readers readers =
+        resolve(&u, NULL) != ST_OK
+            ? TARGET_NEW
+            : readers_of(&u,
+                         u.old.st_mode != 0 ? u.old.st_mode : t->access.mode);
+    end(&u);
+    return readers;
 }
 
 enum status target_prepare(struct target *t, struct fault *reterr)

@@ -23,6 +23,7 @@ struct target {
     const char *path, *check, *reload;
     int64_t command_ms;  /* the time limit of each command */
     int64_t interval_ns; /* the shortest pause between two reloads */
+    bool is_private;     /* the contents are never written for all users */
 
     int64_t allowed_ns; /* when the next reload may begin */
     bool owes_reload;   /* the last update came before that time */
@@ -51,5 +52,13 @@ struct command;
 /* Runs a command to its end. A signal does not interrupt it. */
 enum status target_run(struct target *t, struct command *c,
                        struct fault *reterr) MUST_USE;
+
+enum target_readers {
+    TARGET_PRIVATE, /* the file's mode, or a directory's, keeps other users out
+                     */
+    TARGET_PUBLIC,
+    TARGET_NEW /* no file has given it a mode, and all users can reach it */
+};
+enum target_readers target_readers(const struct target *t);
 
 #endif

@@ -375,25 +375,27 @@ def a_diagnosis_adds_little_to_the_timeout(_):
 
 
 @test(limit=120)
-def render_warns_if_it_exposes_private_keys(_):
+def render_refuses_to_expose_private_keys(_):
     n1, = machines("n1")
     init(n1)
     os.umask(0o022)
     os.makedirs(n1.mount + "/a/b/c")
     put(n1.mount + "/a/b/c/key", b"secret")
 
-    def warns():
+    def refuses():
         done = n1.attempt("render", "/a/b/", "--to", n1.work + "/out", "--each={value}", "--once")
-        expect_equal((done.returncode, n1.read("work/out")), (0, "secret\n"), done.stderr)
-        return "Warning: all users can read" in done.stderr
+        is_refused = "all users can read" in done.stderr
+        expect_equal((done.returncode, n1.read("work/out")), (1, "") if is_refused else (0, "secret\n"), done.stderr)
+        put(n1.work + "/out", b"")
+        return is_refused
 
     for name in ("/a", "/a/b", "/a/b/c", "/a/b/c/key"):
-        expect(not warns(), "a warning for public keys")
+        expect(not refuses(), "a refusal for public keys")
         os.chmod(n1.mount + name, 0o750)
-        expect(warns(), "no warning if %s is private" % name)
+        expect(refuses(), "no refusal if %s is private" % name)
         for local in (n1.work, n1.work + "/out"):
             os.chmod(local, 0o750)
-            expect(not warns(), "a warning although %s is private" % local)
+            expect(not refuses(), "a refusal although %s is private" % local)
             os.chmod(local, 0o755)
         os.chmod(n1.mount + name, 0o755)
 

@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 """The file of `keelfs render` stays right (docs/guides/DISCOVERY.md)."""
 
+import base64
+import contextlib
 import json
 import os
 import pathlib
@@ -8,6 +10,8 @@ import re
 import signal
 import socket
 import subprocess
+import tempfile
+import urllib.request
 from unittest import mock
 
 from discovery_test import LINE, site_of
@@ -37,6 +41,50 @@ def a_lost_file_is_restored_without_the_cluster(base):
             site.lists("server a 1")
         expect_equal(os.stat(site.file).st_mode & 0o777, 0o600)
         tap.wait_until(lambda: b"cannot be reached" in manager.recv(999), 40, "the outage in the status")
+
+
+@contextlib.contextmanager
+def public_site(base):
+    """All users can reach its file."""
+    os.umask(0o022)
+    with site_of(base) as site, tempfile.TemporaryDirectory(dir="/tmp") as directory:
+        os.chmod(directory, 0o755)
+        site.file = directory + "/list"
+        yield site
+        site.close()
+
+
+def put_private(site, key, lease="0"):
+    """Only a mount, or the gateway's extension, can give a key the mode 0600."""
+    fields = {name: base64.b64encode(data).decode()
+              for name, data in (("key", key.encode()), ("value", b"hidden"), ("attrs", b"\x01\x02\x02\x80\x03"))}
+    body = json.dumps({**fields, "set_attrs": True, "lease": str(int(lease, 16))}).encode()
+    urllib.request.urlopen("http://%s/v3/kv/put" % site.endpoints, body, timeout=60).close()
+
+
+@test(limit=120)
+def a_private_registration_is_left_out_of_a_public_list(base):
+    with public_site(base) as site:
+        for name in "ab":
+            site.run("put", "/web/" + name, "1")
+        put_private(site, "/web/c", site.run("lease", "grant", "600").stdout.split()[1])
+        site.render("--each", LINE).says("/web/c is private")
+        site.lists("server a 1", "server b 1")
+        site.run("del", "/web/b")
+        site.lists("server a 1")
+        expect_equal(os.stat(site.file).st_mode & 0o777, 0o644)
+
+
+@test(limit=120)
+def a_private_file_is_not_restored_into_a_public_one(base):
+    with public_site(base) as site:
+        put_private(site, "/web/a")
+        site.render("--each", LINE)
+        site.lists("server a hidden")
+        put(site.file + ".other", b"other")
+        os.rename(site.file + ".other", site.file)
+        site.lists("server a hidden")
+        expect_equal(os.stat(site.file).st_mode & 0o777, 0o600)
 
 
 @test(limit=60)
