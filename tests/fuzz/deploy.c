@@ -97,7 +97,7 @@ bool fuzz_seed(size_t n, struct buf *to)
     } else if (n == 1) {
         trial_write(&(struct trial){"0123456789abcdef", RELEASE, 2,
                                     bytes_of(" a b"), bytes_of(" a"),
-                                    bytes_of(" b:22"), true},
+                                    bytes_of(" b:22"), true, true},
                     to);
     } else if (n == 2) {
         report_write(&(struct report){.state = REPORT_FAILED,
