@@ -162,6 +162,16 @@ static bool is_overdue(const struct child_await *how, int64_t heard_ns)
     return is_late || is_silent;
 }
 
+/* Shortens a wait so that it ends at the deadline. */
+static int limit_wait_ms(const struct child_await *how, int wait_ms)
+{
+    const int64_t left_ns = how->deadline_ns - clock_ns(CLOCK_BOOTTIME);
+    if (how->deadline_ns == 0 || left_ns >= wait_ms * MS_NS) {
+        return wait_ms;
+    }
+    return left_ns > 0 ? (int)((left_ns + MS_NS - 1) / MS_NS) : 0;
+}
+
 static int await_exit(pid_t pid, int fd, const struct child_await *how)
 {
     struct pollfd output = {.fd = fd, .events = POLLIN};
@@ -179,7 +189,7 @@ static int await_exit(pid_t pid, int fd, const struct child_await *how)
         }
         if (how->pause != NULL) {
             how->pause(how->arg);
-        } else if (poll(&output, 1, wait_ms) == 0) {
+        } else if (poll(&output, 1, limit_wait_ms(how, wait_ms)) == 0) {
             wait_ms = wait_ms < POLL_MS_MAX ? 2 * wait_ms : POLL_MS_MAX;
         } else if ((output.revents & POLLHUP) != 0) {
             output.fd = -1; /* the child is probably exiting */

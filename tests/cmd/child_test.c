@@ -1,9 +1,11 @@
 #include "cmd/common/child.h"
 
 #include <fcntl.h>
+#include <poll.h>
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "lib/base/clock.h"
 #include "lib/base/text.h"
 #include "tests/support/test.h"
 
@@ -40,6 +42,40 @@ TEST(child, a_limit_ends_a_silent_or_an_endless_program)
     const struct child_await silent = {.silence_ns = MS_NS, .output = &output};
     EXPECT(child_await(SHELL("exec yes"), &late) == CHILD_TIMED_OUT);
     EXPECT(child_await(SHELL("exec sleep 1d"), &silent) == CHILD_TIMED_OUT);
+}
+
+static struct {
+    int64_t deadline_ns; /* 0 outside the test */
+    int64_t awake_ns;    /* the caller has planned its next wait since then */
+    bool is_exceeded;
+} waits;
+
+/* Replaces poll() in this program. */
+int checked_poll(struct pollfd *fds, nfds_t count, int ms) __asm__("poll");
+int checked_poll(struct pollfd *fds, nfds_t count, int ms)
+{
+    const struct timespec wait = {ms / 1000, ms % 1000 * MS_NS};
+    const int result = ppoll(fds, count, ms >= 0 ? &wait : NULL, NULL);
+    if (waits.deadline_ns != 0) {
+        const int64_t left_ns = waits.deadline_ns - waits.awake_ns;
+        waits.is_exceeded |= ms > 0 && (ms - 1) * MS_NS >= left_ns;
+        waits.awake_ns = clock_ns(CLOCK_BOOTTIME);
+    }
+    return result;
+}
+
+/* Beside a stuck systemd, an elected service is killed only after two such
+ * deadlines, and has few milliseconds to spare. */
+TEST(child, no_wait_lasts_beyond_the_deadline)
+{
+    for (int64_t ms = 36; ms <= 44; ms += 8) {
+        waits.awake_ns = clock_ns(CLOCK_BOOTTIME);
+        waits.deadline_ns = waits.awake_ns + ms * MS_NS;
+        const struct child_await how = {.deadline_ns = waits.deadline_ns};
+        EXPECT(child_await(SHELL("exec sleep 1d"), &how) == CHILD_TIMED_OUT);
+    }
+    waits.deadline_ns = 0;
+    EXPECT(!waits.is_exceeded);
 }
 
 static void send_line(void *fd)
