@@ -17,6 +17,7 @@
 
 #include "fs/control/changelog_text.h"
 #include "fs/control/history.h"
+#include "fs/control/key_list.h"
 #include "fs/control/line_filter.h"
 #include "fs/control/renames.h"
 #include "fs/core/access/users.h"
@@ -289,6 +290,10 @@ static void open_file(fuse_req_t req, const struct fs_vnode *v,
         /* The watch bypasses the store's authorization, so the check is made
          * here. */
         fs_reply_errno(c, EACCES);
+        return;
+    }
+    if (v->number == FS_KEY_LIST_REVISION) {
+        fs_key_list_open(c);
         return;
     }
     c->offset = v->number;

@@ -1,6 +1,7 @@
 /* Looks up names in .keelfs/at and .keelfs/log. */
 
 #include "fs/control/history.h"
+#include "fs/control/key_list.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -254,6 +255,13 @@ void fs_past_lookup(fuse_req_t req, const struct fs_vnode *v, const char *name)
     } else if (v->kind == FS_V_LOG_DIRECTORY &&
                strcmp(name, fs_vkinds[FS_V_LOG_ALL].name) == 0) {
         fs_vnode_lookup(req, v, name);
+    } else if (v->kind == FS_V_LOG_DIRECTORY && v->number == 0 &&
+               v->key.size > 0 && strcmp(name, FS_KEY_LIST_NAME) == 0) {
+        fs_vnode_reply_entry(req,
+                             &(struct fs_vnode){.kind = FS_V_LOG_ALL,
+                                                .number = FS_KEY_LIST_REVISION,
+                                                .key = v->key},
+                             0);
     } else {
         struct fs_call *c = fs_call_begin(fs, req, FS_CALL_READS);
         if (c != NULL) {

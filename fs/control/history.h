@@ -5,6 +5,7 @@
  * at/@-10m/...                 that long ago (s, m, h, d)
  * log/PATH                     a JSON line for each new change of the key
  * log/DIRECTORY/%all           the same for all keys below the directory
+ * log/DIRECTORY/%keys          the present keys there (key_list.h)
  * log@1200/...                 the same, from that revision on
  *
  * A compacted revision gives ESTALE, and a future one EINVAL. History never

@@ -19,6 +19,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "fs/control/key_list.h"
 #include "fs/control/line_filter.h"
 #include "fs/control/vnode.h"
 #include "fs/core/fh_table.h"
@@ -178,23 +179,6 @@ static void open_directory(fuse_req_t req, const struct fs_vnode *v,
 
 /* --- files --- */
 
-/* A key in a line of its own: what would break it, or look like an escape, is
- * written as in names. */
-static void add_key(struct buf *to, struct bytes key)
-{
-    for (size_t i = 0; i < key.size; i++) {
-        const uint8_t c = key.data[i];
-        if (c < ' ' || c == 0x7f || c == '%') {
-            char escape[4];
-            (void)snprintf(escape, sizeof escape, "%%%02X", c);
-            buf_append(to, bytes_of(escape));
-        } else {
-            buf_append_byte(to, c);
-        }
-    }
-    buf_append_byte(to, '\n');
-}
-
 static void keys_filtered(struct fs_call *c)
 {
     fs_vfile_opened(c, FS_VFILE_STREAM, buf_bytes(&c->data));
@@ -211,7 +195,7 @@ static void opened(struct fs_call *c)
         struct buf line = {.size = 0};
         for (size_t i = 0; i < r->keys_count; i++) {
             buf_clear(&line);
-            add_key(&line, r->keys[i]);
+            fs_key_line(&line, r->keys[i]);
             fs_filter_add(filter, r->keys[i], 0, 1, buf_bytes(&line));
         }
         buf_fini(&line);

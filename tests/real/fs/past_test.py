@@ -100,6 +100,19 @@ def lines_of(process, count):
 
 
 @test(limit=60)
+def keys_are_listed_with_their_revisions(tree):
+    a, _ = tree.fresh("keys")
+    os.mkdir(a + "/sub")
+    for name in ("gone", "sub/f", "two\nlines"):
+        calls.put(f"{a}/{name}", b"x")
+    os.unlink(a + "/gone")
+    wanted = [b"%s /keys/%s" % (os.getxattr(f"{a}/{name}", "user.keelfs.mod_revision"), key)
+              for name, key in (("sub/f", b"sub/f"), ("two\nlines", b"two%0Alines"))]
+    lines = calls.read(tree.b + "/.keelfs/log/keys/%keys").splitlines()
+    expect_equal([line for line in lines if not line.endswith(b"/")], wanted, "the files, on another mount")
+
+
+@test(limit=60)
 def changes_are_lines(tree):
     a, b = tree.fresh("log")
     calls.put(a + "/f", b"0")
@@ -204,7 +217,7 @@ def check_closed(root):
 
     def look():
         for path in ("log/secret", "log/%all", "log@1/%all", "log@%d/secret" % begin, "log/closed/f",
-                     "log/closed/%all"):
+                     "log/closed/%all", "log/%keys", "log/closed/%keys"):
             expect_equal(calls.errno_of(os.open, control + path, os.O_RDONLY | os.O_NONBLOCK), "EACCES", path)
         for path in ("secret", "closed/f"):
             expect_equal(calls.errno_of(calls.read, at + path), "EACCES", path)
