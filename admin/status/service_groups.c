@@ -17,25 +17,34 @@ static const struct failure {
                 {"share_not_started", "is not shared", "restart"},
                 {"share_waiting", "lacks its shared directory", NULL},
                 {"share_held_back", "has a change held back", NULL},
+                {"share_conflict", "has a file in conflict", NULL},
+                {"share_lost_track", "has lost track of its files", NULL},
+                {"share_local_change", "has a package's own change", NULL},
+                {"share_stalled", "cannot exchange changes", NULL},
+                {"share_stale_mount", "has a container with an old file", NULL},
                 {"busy_file", "has a file that keeps changing", NULL},
                 {"elected_service_failed", "has failed", NULL},
                 {SERVICE_UNHEALTHY_CODE, "finds its service unhealthy", NULL},
                 {"unit_failed", "does not work", "restart"},
                 {"other", "has a problem", NULL}};
 
-static const struct failure *failure_of(const struct service_row *row)
+static const struct failure *failure_of(const char *code)
 {
     size_t i = 0;
-    while (i + 1 < count_of(failures) &&
-           strcmp(failures[i].code, row->code) != 0) {
+    while (i + 1 < count_of(failures) && strcmp(failures[i].code, code) != 0) {
         i++;
     }
     return &failures[i];
 }
 
+const char *service_failure_verb(const char *code)
+{
+    return failure_of(code)->verb;
+}
+
 static const char *fix_of(struct arena *arena, const struct service_row *row)
 {
-    const char *command = failure_of(row)->command;
+    const char *command = failure_of(row->code)->command;
     scoped_buf fix = {0};
     buf_puts(&fix, "for the cause: keelfs status");
     if (strcmp(row->kind, "agent") == 0) {
@@ -63,7 +72,7 @@ static void add_row(struct arena *arena, struct omap *groups, struct bytes text,
         }
         added->fix = "";
         if (added->row.code != NULL) {
-            added->row.code = failure_of(&added->row)->code;
+            added->row.code = failure_of(added->row.code)->code;
             added->fix = fix_of(arena, &added->row);
         }
         n = &added->node;
@@ -192,7 +201,7 @@ void service_groups_diagnose(struct overview *o, enum severity severity,
         }
         const size_t count = service_group_names(o, g, except, &names);
         buf_printf(&subject, "%s%s %s", noun_of(g->row.kind), g->row.name,
-                   failure_of(&g->row)->verb);
+                   failure_of(g->row.code)->verb);
         if (count > 0 && !is_known(o, &g->row, &subject)) {
             overview_add_problem(
                 o, severity, SERVICE_FAILED_CODE, "%s on %.2000s\non %s, %s",

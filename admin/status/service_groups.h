@@ -31,4 +31,7 @@ size_t service_group_names(const struct overview *o,
                            const struct service_group *g,
                            const struct machine_row *except, struct buf *to);
 
+/* Words a row's code, as in "has failed to reload". */
+const char *service_failure_verb(const char *code);
+
 #endif

@@ -121,8 +121,8 @@ static void print_enabling(const char *share, const char *when)
 {
     scoped_buf word = {0};
     quote_shell_word(&word, share);
-    ctl_note("Note: 'keelfs leave' has turned off the share of %s, which now "
-             "sees its local files. To turn it on %s, run:",
+    ctl_note("Note: 'keelfs leave' has turned off the share of %s, which keeps "
+             "its present files. To turn it on %s, run:",
              strchr(share, '@') + 1, when);
     ctl_note("  systemctl enable --now %s", buf_text(&word));
     ctl_note("If the cluster lacks the directory, that gives all machines this "

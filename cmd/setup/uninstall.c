@@ -168,6 +168,8 @@ static void delete_traces(const struct machine *m, const struct buf *units)
     for (size_t i = 0; i < count_of(traces); i++) {
         delete_matches(m, "/etc/systemd/", traces[i]);
     }
+    delete_matches(m, "/etc/",
+                   "{dpkg/dpkg.cfg.d/keelfs-share,keelfs/shares/*}");
     guard_remove(m, machine_unit(true));
     guard_remove(m, machine_unit(false));
 }

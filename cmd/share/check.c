@@ -36,7 +36,7 @@ bool check_passes(const struct share_settings *s, void (*pause)(void *arg),
         .words = (const char *[]){"/bin/sh", "-c", s->check, NULL},
         .input = CHILD_NULL,
         .prepare = prepare,
-        .arg = s->directory};
+        .arg = s->roots[0].local};
     const int status = child_await(
         &check, &(struct child_await){.deadline_ns = job_now_ns() + TIMEOUT_NS,
                                       .output = &output,
@@ -47,7 +47,7 @@ bool check_passes(const struct share_settings *s, void (*pause)(void *arg),
     if (status != 0) {
         quote_put(&text, buf_bytes(&output), QUOTE_LINES);
         (void)fputs(buf_text(&text), stderr);
-        ctl_warn("the check of %s has %s: %s", s->directory,
+        ctl_warn("the check of %s has %s: %s", s->roots[0].local,
                  status == CHILD_TIMED_OUT ? "taken over a minute" : "failed",
                  s->check);
     }

@@ -1,4 +1,4 @@
-/* The state of a share's daemons, and their order at a boot and a shutdown. */
+/* The state of a share's daemons. */
 #ifndef CMD_SHARE_DAEMONS_H
 #define CMD_SHARE_DAEMONS_H
 
@@ -22,13 +22,7 @@ enum daemon_state daemon_state_of(const struct unit *unit,
 void daemon_record_end(const struct unit *before, const struct unit *unit,
                        struct buf *state);
 
-/* Gives each daemon a drop-in that orders it after the share, unless the
- * share's unit does that itself. Returns true if a file has changed. */
-bool daemons_order(const struct share_settings *s);
-/* Makes keelfs stop only after the daemons, which may read their files while
- * they stop. */
-void daemons_order_stop(const struct share_settings *s);
-/* Removes the drop-ins. */
-void daemons_unorder(const char *name);
+/* Whether one of these units exists, or systemd does not respond. */
+bool daemons_are_installed(const char *units);
 
 #endif

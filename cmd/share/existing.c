@@ -7,7 +7,10 @@
 #include "cmd/ctl/message.h"
 #include "cmd/local/local_machine.h"
 #include "cmd/local/units.h"
+#include "cmd/share/conversion.h"
 #include "cmd/share/daemons.h"
+#include "cmd/share/packages.h"
+#include "cmd/share/roots.h"
 #include "lib/base/path.h"
 #include "lib/base/quote.h"
 #include "lib/base/safe_path.h"
@@ -96,16 +99,20 @@ const char *existing_find(struct arena *arena, const char *name,
     return found;
 }
 
-const char *existing_overlap(struct arena *arena,
-                             const struct share_settings *s)
+const char *existing_overlap(struct arena *arena, const char *name,
+                             const char *path)
 {
     const struct shares shares = find_all(arena);
+    char real[PATH_MAX];
     for (size_t i = 0; i < shares.count; i++) {
         const struct share_settings *other = &shares.all[i];
-        if (strcmp(other->name, s->name) != 0 && other->directory[0] != '\0' &&
-            (path_is_within(s->directory, other->directory) ||
-             path_is_within(other->directory, s->directory))) {
-            return other->name;
+        for (size_t k = 0; k < other->roots_count; k++) {
+            if (strcmp(other->name, name) != 0 &&
+                roots_resolve_local(other->roots[k].local, real, NULL) ==
+                    ST_OK &&
+                roots_overlap(path, real)) {
+                return other->name;
+            }
         }
     }
     return NULL;
@@ -136,6 +143,29 @@ void existing_print_flags(const struct share_settings *s)
                  flags.size > 0 ? buf_text(&flags) : " none");
 }
 
+/* Only root can read the ledger. */
+static void list_packaged(const char *name)
+{
+    scoped_arena arena = {0};
+    struct records records;
+    struct ledger l = {0};
+    const char *title = "\nPackages have changed these files only here:\n";
+    records_init(&records, name);
+    (void)!records_read_ledger(&records, RECORDS_LEDGER, &arena, &l, NULL);
+    ledger_each(p, &l)
+    {
+        scoped_buf path = {0}, shown = {0};
+        if (p->package != PACKAGE_NONE) {
+            ledger_put_path(&l, p->key, false, &path);
+            quote_put(&shown, buf_bytes(&path), QUOTE_LINE);
+            (void)printf("%s  %s%s\n", title, buf_text(&shown),
+                         p->packaged.kind == ENTRY_NONE ? " (removed)" : "");
+            title = "";
+        }
+    }
+    ledger_fini(&l);
+}
+
 void existing_list(void)
 {
     scoped_arena arena = {0};
@@ -151,13 +181,18 @@ void existing_list(void)
         const struct share_settings *s = &shares.all[i];
         scoped_buf flags = {0};
         put_flags(s, &flags);
-        listing_add(&list, "%s", s->name);
-        listing_add(&list, "%s", s->directory);
-        listing_add(&list, "%s", s->source);
-        listing_add(&list, "%s", s->units);
-        listing_add(&list, "%s", buf_text(&flags) + (flags.size > 0));
+        for (size_t k = 0; k < s->roots_count; k++) {
+            listing_add(&list, "%s", s->name);
+            listing_add(&list, "%s", s->roots[k].local);
+            listing_add(&list, "%s", s->roots[k].source);
+            listing_add(&list, "%s", s->units);
+            listing_add(&list, "%s", buf_text(&flags) + (flags.size > 0));
+        }
     }
     listing_print(&list);
+    for (size_t i = 0; i < shares.count; i++) {
+        list_packaged(shares.all[i].name);
+    }
 }
 
 /* An automatic restart of the service would start an enabled share again, and
@@ -165,6 +200,7 @@ void existing_list(void)
 bool existing_remove(const char *name)
 {
     scoped_buf share = {0}, reload = {0};
+    struct records records;
     buf_printf(&share, PREFIX "%s" SUFFIX, name);
     buf_printf(&reload, "keelfs-reload@%s" SUFFIX, name);
     if (!systemctl("disable", NULL, buf_text(&share)) ||
@@ -177,6 +213,9 @@ bool existing_remove(const char *name)
                                  buf_text(&reload)),
         .is_silent = true});
     share_drop_in_write(name, BYTES_NONE);
-    daemons_unorder(name);
+    conversion_unorder(name);
+    records_init(&records, name);
+    records_forget(&records);
+    packages_remove_hooks();
     return systemctl("daemon-reload", NULL, NULL);
 }

@@ -1,10 +1,11 @@
-/* Compares a share's owners with those of the local files that it hides. */
+/* Compares a share's owners with those that the local files had before it. */
 
 #include <errno.h>
 #include <inttypes.h>
 #include <poll.h>
 
 #include "cmd/share/owners_walk.h"
+#include "lib/base/codec.h"
 #include "lib/base/quote.h"
 #include "lib/base/text.h"
 
@@ -113,6 +114,41 @@ void owners_record_fini(struct owners_record *r)
     *r = (struct owners_record){0};
 }
 
+/* Each element is a kind of account and its name, or ACCOUNT_KINDS, a private
+ * file's path, and its owner and group. */
+void owners_record_encode(const struct owners_record *r, struct buf *to)
+{
+    for (uint8_t kind = 0; kind <= ACCOUNT_KINDS; kind++) {
+        const bool is_file = kind == ACCOUNT_KINDS;
+        for (const struct omap_node *n =
+                 omap_first(is_file ? &r->private_files : &r->accounts[kind]);
+             n != NULL; n = omap_next(n)) {
+            const struct entry *e = (const struct entry *)n;
+            write_u8(to, kind);
+            write_sized(to, n->key);
+            if (is_file) {
+                write_sized(to, bytes_of(e->owner[ACCOUNT_USER]));
+                write_sized(to, bytes_of(e->owner[ACCOUNT_GROUP]));
+            }
+        }
+    }
+}
+
+void owners_record_decode(struct bytes data, struct owners_record *to)
+{
+    for (struct reader r = reader_of(data); reader_ok(&r) && r.left.size > 0;) {
+        const uint8_t kind = read_u8(&r);
+        const bool is_file = kind >= ACCOUNT_KINDS;
+        struct entry *e =
+            add(&to->arena, is_file ? &to->private_files : &to->accounts[kind],
+                arena_text(&to->arena, read_sized(&r)));
+        if (is_file) {
+            e->owner[ACCOUNT_USER] = arena_text(&to->arena, read_sized(&r));
+            e->owner[ACCOUNT_GROUP] = arena_text(&to->arena, read_sized(&r));
+        }
+    }
+}
+
 /* --- the check --- */
 
 enum finding_kind {
@@ -189,8 +225,8 @@ static void add_difference(struct check *c, const struct owned_file *f,
     quote_shell_word(&to->remedy, wanted);
     buf_append_byte(&to->remedy, ' ');
     owners_put_path(&to->remedy, c->walk.top, f->path);
-    buf_puts(&to->remedy, " (or stop sharing, give the local file the new "
-                          "owner too, and share again)");
+    buf_puts(&to->remedy, " (or, to accept the new owner, stop sharing here "
+                          "and share again)");
 }
 
 static void add_missing(struct check *c, const struct owned_file *f,

@@ -1,64 +1,116 @@
 #include "cmd/share/owners_monitor.h"
 
-#include "cmd/common/job.h"
-#include "cmd/ctl/message.h"
-#include "cmd/share/state.h"
-#include "lib/base/text.h"
-#include "lib/pki/fields.h"
+#include "lib/base/file.h"
 
-#define SOON_NS     (3 * SECOND_NS)
-#define REPEAT_NS   (10 * SECOND_NS) /* while there are findings */
-#define ROUTINE_NS  (600 * SECOND_NS)
-#define REST_FACTOR 20 /* a check of a distant mount can take minutes */
+#define LOCAL_OWNERS "owners"
+#define LAST_CHECK   "owners-check"
 
-static void log_findings(const struct buf *findings)
+void owners_monitor_remember(const struct runner *r)
 {
-    scoped_arena arena = {0};
-    char *rest = arena_text(&arena, buf_bytes(findings));
-    for (struct owners_finding f; owners_next_finding(&rest, &f);) {
-        ctl_warn("%s: %s", f.problem, f.remedy);
-    }
+    scoped_buf data = {0};
+    struct owners_record local = {0};
+    owners_record_local(r->world.ledger.roots[0].local, &local);
+    owners_record_encode(&local, &data);
+    (void)!file_write(r->records.directory, LOCAL_OWNERS, 0600,
+                      buf_bytes(&data), NULL);
+    owners_record_fini(&local);
 }
 
-void owners_monitor_step(struct owners_monitor *m, struct runner *s)
+void owners_monitor_recall(const struct runner *r, struct owners_record *to)
 {
-    const struct share_settings *set = &s->settings;
+    scoped_buf data = {0};
+    (void)!records_read(&r->records, LOCAL_OWNERS, &data, NULL);
+    owners_record_decode(buf_bytes(&data), to);
+}
+
+static void load(struct owners_monitor *m, const struct runner *r)
+{
+    scoped_buf data = {0};
+    (void)!records_read(&r->records, LAST_CHECK, &data, NULL);
+    struct reader stored = reader_of(buf_bytes(&data));
+    m->marking = read_u8(&stored) != 0 ? OWNERS_NAMES : OWNERS_NUMBERS;
+    m->was_marked = read_u8(&stored) != 0;
+    m->checked = read_u64(&stored);
+    buf_append(&m->findings, read_sized(&stored));
+    m->source_changes = reader_done(&stored) ? r->source.changes : 0;
+    m->is_loaded = true;
+}
+
+static void store(const struct owners_monitor *m, const struct runner *r)
+{
+    scoped_buf data = {0};
+    write_u8(&data, m->marking == OWNERS_NAMES);
+    write_u8(&data, m->was_marked);
+    write_u64(&data, m->checked);
+    write_sized(&data, buf_bytes(&m->findings));
+    (void)!file_write(r->records.directory, LAST_CHECK, 0600, buf_bytes(&data),
+                      NULL);
+}
+
+/* Root's public files raise no finding, and another's may be stored anew. */
+static uint64_t name_inputs(const struct owners_monitor *m,
+                            const struct runner *r)
+{
+    scoped_buf all = {0};
+    write_u64(&all, r->world.ledger.accounts);
+    write_u8(&all, (uint8_t)m->marking);
+    write_sized(&all, bytes_of(r->settings.owners));
+    ledger_each(p, &r->world.ledger)
+    {
+        const struct entry *e = &p->shared;
+        const bool is_roots = (e->uid | e->gid) == 0;
+        const bool has_mode =
+            e->kind == ENTRY_FILE || e->kind == ENTRY_DIRECTORY;
+        if (has_mode && (!is_roots || (e->mode & S_IROTH) == 0)) {
+            write_sized(&all, p->node.key);
+            write_u32(&all, e->mode);
+            write_u32(&all, e->uid);
+            write_u32(&all, e->gid);
+            write_svarint(&all, m->findings.size > 0 ? p->revision : 0);
+        }
+    }
+    return hash_of(buf_bytes(&all));
+}
+
+static bool check(const struct owners_monitor *m, const struct runner *r,
+                  struct buf *ret)
+{
+    const struct share_settings *s = &r->settings;
+    const bool expects_names =
+        s->owners[0] == '\0' ? m->was_marked : strcmp(s->owners, "names") == 0;
+    struct owners_record local = {0};
+    owners_monitor_recall(r, &local);
+    const bool is_whole = owners_check(
+        s->name, r->world.ledger.roots[0].source, &local,
+        expects_names ? OWNERS_NAMES : OWNERS_NUMBERS, r->local.events, ret);
+    owners_record_fini(&local);
+    return is_whole;
+}
+
+bool owners_monitor_step(struct owners_monitor *m, struct runner *r)
+{
     scoped_buf findings = {0};
-    if (m->top_events != s->watcher.top_events) { /* usually a verdict */
-        m->top_events = s->watcher.top_events;
-        m->marking = owners_of(set->source);
+    if (r->source.roots[0].is_file || r->source.side.is_plain) {
+        return true;
     }
-    const bool has_changed = s->files.owner_changes != m->checked_changes ||
-                             m->marking != m->checked_marking;
-    const int64_t period_ns = has_changed ? SOON_NS
-                              : fields_has(&s->details, "findings", "")
-                                  ? ROUTINE_NS
-                                  : REPEAT_NS + REST_FACTOR * m->duration_ns;
-    const int64_t began_ns = job_now_ns();
-    /* A change does not wait for the check, and interrupts it. */
-    if ((m->checked_ns != 0 && began_ns - m->checked_ns < period_ns) ||
-        s->watcher.due_ns != 0 ||
-        fields_has(&s->state, "change", CHANGE_WAITING)) {
-        return;
+    if (!m->is_loaded) {
+        load(m, r);
     }
-    m->marking = owners_of(set->source);
-    m->was_marked |= m->marking == OWNERS_NAMES;
-    const bool expects_names = set->owners[0] == '\0'
-                                   ? m->was_marked
-                                   : strcmp(set->owners, "names") == 0;
-    const bool is_whole =
-        owners_check(set->name, set->source, &m->local,
-                     expects_names ? OWNERS_NAMES : OWNERS_NUMBERS,
-                     s->watcher.fd, &findings);
-    m->checked_ns = job_now_ns();
-    m->duration_ns = m->checked_ns - began_ns;
-    if (!is_whole) {
-        return;
+    if (m->source_changes != r->source.changes) {
+        m->source_changes = r->source.changes;
+        m->marking = owners_of(r->world.ledger.roots[0].source);
+        m->was_marked |= m->marking == OWNERS_NAMES;
     }
-    m->checked_changes = s->files.owner_changes;
-    m->checked_marking = m->marking;
-    if (!fields_has(&s->details, "findings", buf_text(&findings))) {
-        log_findings(&findings);
-        fields_set(&s->details, "findings", buf_text(&findings));
+    if (name_inputs(m, r) == m->checked) {
+        return true;
     }
+    local_scan_take_events(&r->local); /* such as those of its own state */
+    if (r->local.due_ns != 0 || !check(m, r, &findings)) {
+        return false;
+    }
+    buf_clear(&m->findings);
+    buf_append(&m->findings, buf_bytes(&findings));
+    m->checked = name_inputs(m, r);
+    store(m, r);
+    return true;
 }

@@ -1,4 +1,5 @@
-/* Checks the owners of a running share, and publishes the findings. */
+/* Checks the owners in a running share's first directory. The check reads every
+ * file's attributes, so its findings are kept until they may have changed. */
 #ifndef CMD_SHARE_OWNERS_MONITOR_H
 #define CMD_SHARE_OWNERS_MONITOR_H
 
@@ -7,17 +8,20 @@
 
 /* A zeroed struct is ready. */
 struct owners_monitor {
-    struct owners_record local;
-    bool was_marked;           /* at any time since the start */
-    enum share_owners marking; /* after `top_events` events */
-    uint64_t top_events;
-    /* When the owners were last checked, and what was known then. */
-    int64_t checked_ns, duration_ns;
-    uint64_t checked_changes;
-    enum share_owners checked_marking;
+    bool is_loaded;
+    uint64_t source_changes; /* when the mark was last read */
+    /* These are stored. */
+    enum share_owners marking;
+    bool was_marked;
+    uint64_t checked; /* a hash of what the last check has depended on */
+    struct buf findings;
 };
 
-/* Checks them if that is due. */
-void owners_monitor_step(struct owners_monitor *m, struct runner *s);
+/* Records the owners of the local files, before a join replaces them. */
+void owners_monitor_remember(const struct runner *r);
+void owners_monitor_recall(const struct runner *r, struct owners_record *to);
+/* Repeats the check if that is due. Returns false if a local event has
+ * interrupted it. */
+bool owners_monitor_step(struct owners_monitor *m, struct runner *r);
 
 #endif

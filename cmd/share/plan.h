@@ -1,31 +1,37 @@
-/* What `keelfs share` is going to do. Making the plan changes nothing. */
+/* What `keelfs share` is going to do. Making the plan changes nothing that
+ * another program uses. */
 #ifndef CMD_SHARE_PLAN_H
 #define CMD_SHARE_PLAN_H
 
 #include "cmd/flags/args.h"
-#include "cmd/local/units.h"
-#include "cmd/share/binding.h"
+#include "cmd/share/owners.h"
+#include "cmd/share/runner.h"
 
+/* It must not move. */
 struct share_plan {
     struct arena arena;
-    struct share_settings settings; /* with the resolved directory */
-    struct buf variables;           /* those that the drop-in must set */
-    struct units daemons;
-    bool existed; /* the share is enabled or running already */
-    enum {
-        PLAN_FIRST, /* copy the directory into the cluster, and bind it */
-        PLAN_JOIN,  /* bind what another machine has copied */
-        PLAN_KEEP   /* it is bound already */
-    } binding;
+    struct share_settings settings;
+    struct buf variables; /* those that the drop-in must set */
+    bool existed;         /* the share is enabled or running already */
+
+    struct runner runner; /* it has read both sides */
+    /* A bit for each root that is to be copied into the cluster, and for each
+     * that is to get what another machine has copied. */
+    uint32_t seeds, joins;
+    size_t differences; /* the local files that those replace */
     enum share_owners owners;
-    bool converts;       /* the source stores its owners in the other way */
-    struct buf restarts; /* the daemons to restart, each with a NUL */
+    uint32_t converts; /* the roots whose owners are stored in the other way */
 };
 
-/* Says what it has found, and asks where something would be hidden or
+/* Says what it has found, and asks where something would be replaced or
  * converted. Ends the process if the service cannot be shared. */
 void share_plan_make(struct share_plan *p, const struct args *a,
                      const char *name);
 void share_plan_fini(struct share_plan *p);
+
+/* The first part of that, in choices.c: the settings, from the flags and from
+ * what the machine has. */
+void share_plan_choose(struct share_plan *p, const struct args *a,
+                       const char *name);
 
 #endif

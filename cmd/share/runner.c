@@ -1,189 +1,468 @@
 #include "cmd/share/runner.h"
 
 #include <errno.h>
-#include <stdarg.h>
+#include <poll.h>
 #include <stdio.h>
+#include <sys/eventfd.h>
+#include <sys/random.h>
+#include <unistd.h>
 
 #include "cmd/common/job.h"
-#include "cmd/common/systemd.h"
 #include "cmd/ctl/message.h"
-#include "cmd/share/binding.h"
+#include "cmd/local/local_machine.h"
+#include "cmd/share/check.h"
+#include "cmd/share/findings.h"
+#include "cmd/share/publisher.h"
+#include "cmd/share/roots.h"
+#include "cmd/share/stage.h"
 #include "cmd/share/state.h"
+#include "lib/base/clock.h"
 #include "lib/base/file.h"
-#include "lib/base/quote.h"
 #include "lib/base/text.h"
-#include "lib/pki/fields.h"
 
-#define RETRY_NS   SECOND_NS
-#define FAILING_NS (10 * SECOND_NS) /* until failed scans are reported */
+#define JITTER_NS  (500 * MS_NS)
+#define REFUSED_NS (30 * SECOND_NS) /* until the board is tried again */
 
-void runner_notify(bool is_ready, const char *format, ...)
+static struct runner *runner_of(struct share_world *w)
 {
-    char text[1024];
-    scoped_buf message = {0};
-    va_list arguments;
-    va_start(arguments, format);
-    (void)vsnprintf(text, sizeof text, format, arguments);
-    va_end(arguments);
-    buf_puts(&message, is_ready ? "READY=1\nSTATUS=" : "STATUS=");
-    quote_put(&message, bytes_of(text), QUOTE_LINE);
-    (void)notify_with_fd(buf_text(&message), -1);
+    return container_of(w, struct runner, world);
 }
 
-void runner_announce(const struct runner *s)
+/* Keeps the first failure of the round. */
+static bool succeeds(struct runner *r, enum status st, const struct fault *why)
 {
-    runner_notify(true, SHARE_SHARING "%s as %s", s->settings.source,
-                  s->settings.directory);
+    if (st != ST_OK && r->failure == ST_OK) {
+        r->failure = st;
+        r->why = *why;
+    }
+    return st == ST_OK;
 }
 
-void runner_publish(struct runner *s)
+void runner_publish(struct runner *r)
 {
-    scoped_buf name = {0};
-    const bool is_busy = s->summary.hold >= HOLD_LONG;
-    if (is_busy) {
-        quote_put(&name, bytes_of(s->summary.held_file->path), QUOTE_LINE);
-        fields_set(&s->details, "is_new",
-                   s->summary.held_file->suspect == SUSPECT_NAME ? "yes" : "");
-    }
-    if (is_busy && fields_has(&s->state, "busy", "")) {
-        ctl_warn("%s/%s keeps changing, so it does not reload the service: see "
-                 "'keelfs status'",
-                 s->settings.directory, buf_text(&name));
-    }
-    fields_set(&s->state, "busy", is_busy ? "yes" : "");
-    fields_set(&s->details, "busy", buf_text(&name));
     /* If /run is full, the reload fails too, and reports that. */
-    (void)!file_write(s->run_dir, SHARE_DETAILS, 0600, buf_bytes(&s->details),
+    (void)!file_write(r->run_dir, SHARE_DETAILS, 0600, buf_bytes(&r->details),
                       NULL);
-    (void)!file_write(s->run_dir, SHARE_STATE, 0644, buf_bytes(&s->state),
+    (void)!file_write(r->run_dir, SHARE_STATE, 0644, buf_bytes(&r->state),
                       NULL);
 }
 
-/* --- the claim --- */
+/* --- the board --- */
 
-static void write_claim(struct runner *s)
+static bool is_refusal(int error)
 {
-    s->claim.beats++;
-    const int error = verdict_replace(s->settings.directory, &s->claim);
-    if (error == ENODATA) {
-        s->claim.serial = 0;
-        s->write_ns = 0;
-    } else if (error != 0) {
-        s->troubles++;
-        s->write_ns = job_now_ns() + RETRY_NS;
-    } else {
-        s->write_ns =
-            s->claim.outcome == OUTCOME_TRYING ? job_now_ns() + BEAT_NS : 0;
+    return error == EROFS || error == EACCES || error == EPERM ||
+           error == ENOSPC || error == EDQUOT || error == E2BIG ||
+           error == EOPNOTSUPP;
+}
+
+static void choose_right(struct runner *r)
+{
+    struct facts *f = &r->world.facts;
+    if (r->refused_ns != 0 && job_now_ns() - r->refused_ns >= REFUSED_NS) {
+        r->refused_ns = 0;
+    }
+    f->right = r->refused_ns != 0 ? CLAIM_DENIED : CLAIM_ALLOWED;
+    if (!r->settings.has_trial || r->source.board.is_unsupported) {
+        f->right = CLAIM_UNSUPPORTED;
     }
 }
 
-void runner_record(struct runner *s, enum outcome outcome)
+/* EEXIST and ENODATA mean that another machine has come first. */
+static void note_write(struct runner *r, int error)
 {
-    s->claim.outcome = outcome;
-    if (s->claim.serial != 0) {
-        write_claim(s);
+    struct fault why;
+    r->is_source_due = true;
+    r->source.has_read_board = false;
+    if (is_refusal(error)) {
+        r->refused_ns = job_now_ns();
+        choose_right(r);
+    } else if (error != 0 && error != EEXIST && error != ENODATA &&
+               error != ENOENT) {
+        (void)succeeds(r,
+                       fault_sys(&why, error, "cannot record a trial in %s",
+                                 r->source.board.directory),
+                       &why);
     }
 }
 
-static void beat(struct runner *s)
+static enum claim_result claim(struct share_world *w, const struct verdict *v)
 {
-    if (s->write_ns != 0 && job_now_ns() >= s->write_ns) {
-        write_claim(s);
+    struct runner *r = runner_of(w);
+    const int error = board_claim(&r->source.board, v);
+    note_write(r, error);
+    if (error != 0) {
+        return is_refusal(error) ? CLAIM_REFUSED : CLAIM_LOST;
+    }
+    r->claim = *v;
+    r->beat_ns = job_now_ns() + BEAT_NS;
+    return CLAIM_WON;
+}
+
+/* After a failure, the claim falls silent, so that an outage delays a trial
+ * only once. */
+static void beat(struct runner *r)
+{
+    if (r->beat_ns != 0 && job_now_ns() >= r->beat_ns) {
+        r->claim.beats++;
+        r->beat_ns = board_replace(&r->source.board, &r->claim) == 0
+                         ? job_now_ns() + BEAT_NS
+                         : 0;
     }
 }
 
-/* --- the files --- */
-
-static void note_failed_scan(struct runner *s, const struct fault *why)
+static void release(struct share_world *w, const struct verdict *v)
 {
-    const int error = s->watcher.watch_error;
-    s->troubles++;
-    s->failing_ns = s->failing_ns != 0 ? s->failing_ns : job_now_ns();
-    watcher_schedule(&s->watcher, RETRY_NS);
-    if (error == ENOSPC) {
-        runner_notify(false,
-                      "Cannot watch %s: raise fs.inotify.max_user_watches",
-                      s->settings.directory);
-    } else if (job_now_ns() - s->failing_ns >= FAILING_NS) {
-        runner_notify(false, "Cannot watch its files: %s", why->text);
+    struct runner *r = runner_of(w);
+    struct verdict last = *v;
+    last.beats = (v->serial == r->claim.serial ? r->claim.beats : v->beats) + 1;
+    r->beat_ns = 0;
+    if (r->refused_ns == 0) {
+        note_write(r, board_replace(&r->source.board, &last));
     }
 }
 
-/* Reading every file of a distant mount takes a while. A verdict needs all
- * their revisions, but without trials a change need not wait for that. */
-static bool hurry(struct inventory *files)
+static void tell(struct share_world *w, const struct machine_record *record)
 {
-    struct runner *s = container_of(files, struct runner, files);
-    beat(s);
-    return !s->settings.has_trial;
-}
-
-static bool hurry_after_event(struct inventory *files)
-{
-    return hurry(files) &&
-           watcher_has_events(
-               &container_of(files, struct runner, files)->watcher);
-}
-
-/* A directory whose source was removed looks empty, which is no change. */
-static bool scan(struct runner *s, enum scan_depth depth,
-                 bool (*on_file)(struct inventory *files))
-{
-    struct fault why = {"the directory is not bound"};
-    watcher_begin_scan(&s->watcher);
-    s->files.on_file = on_file;
-    const bool is_scanned =
-        binding_is_bound(&s->settings) &&
-        inventory_scan(&s->files, s->settings.directory, depth, &why) == ST_OK;
-    s->summary = inventory_summarize(&s->files);
-    if (!is_scanned) {
-        note_failed_scan(s, &why);
-    } else if (s->failing_ns != 0) {
-        s->failing_ns = 0;
-        runner_announce(s);
-    }
-    return is_scanned;
-}
-
-bool runner_scan(struct runner *s, enum scan_depth depth)
-{
-    return scan(s, depth, hurry);
-}
-
-void runner_read_rest(struct runner *s)
-{
-    if (s->summary.has_unread && s->watcher.due_ns == 0 &&
-        runner_change(s) == FILE_UNCHANGED) {
-        (void)scan(s, SCAN_CONTENTS, hurry_after_event);
+    struct runner *r = runner_of(w);
+    struct board *b = &r->source.board;
+    const int error = r->refused_ns == 0 && !b->is_unsupported
+                          ? board_tell(b, record, r->settings.name)
+                          : 0;
+    if (error != 0 && error != ENOENT) {
+        note_write(r, error);
     }
 }
 
-void runner_catch_up(struct runner *s)
-{
-    watcher_wait(&s->watcher, 0);
-    if (s->watcher.due_ns != 0) {
-        (void)runner_scan(s, SCAN_CONTENTS);
-    }
-}
+/* --- waiting --- */
 
-enum file_change runner_change(const struct runner *s)
+bool runner_wait(struct runner *r, int64_t until_ns, bool wants_source)
 {
-    return s->forced > s->summary.change ? s->forced : s->summary.change;
-}
-
-void runner_wait(struct runner *s, int64_t until_ns)
-{
-    const uint64_t top_events = s->watcher.top_events;
-    do {
-        const bool writes_first = s->write_ns != 0 && s->write_ns < until_ns;
-        watcher_wait(&s->watcher, writes_first ? s->write_ns : until_ns);
-        beat(s);
-        if (watcher_is_due(&s->watcher)) {
-            (void)runner_scan(s, SCAN_CONTENTS);
-            return;
+    struct pollfd events[] = {
+        {.fd = r->local.events, .events = POLLIN},
+        {.fd = wants_source ? r->source_events : -1, .events = POLLIN}};
+    for (bool is_first = true;; is_first = false) {
+        beat(r);
+        const int64_t now_ns = job_now_ns(), due_ns = r->local.due_ns;
+        const bool is_due = due_ns != 0 && now_ns >= due_ns;
+        if (now_ns >= until_ns || (is_due && !is_first)) {
+            return is_due;
         }
-    } while (job_now_ns() < until_ns && s->watcher.top_events == top_events);
-    if (s->summary.hold != HOLD_NONE) { /* it may have ended */
-        s->summary = inventory_summarize(&s->files);
+        int64_t end_ns =
+            due_ns > now_ns && due_ns < until_ns ? due_ns : until_ns;
+        end_ns = r->beat_ns != 0 && r->beat_ns < end_ns ? r->beat_ns : end_ns;
+        end_ns = is_due && wants_source ? now_ns : end_ns;
+        const int64_t ms = (end_ns - now_ns + MS_NS - 1) / MS_NS;
+        (void)poll(events, count_of(events), ms > INT_MAX ? -1 : (int)ms);
+        if (events[0].revents != 0) {
+            local_scan_take_events(&r->local);
+        }
+        /* A local save in several steps is not to be seen half done. */
+        if (events[1].revents != 0 && r->local.due_ns == 0) {
+            return true;
+        }
+        events[1].fd = events[1].revents != 0 ? -1 : events[1].fd;
     }
+}
+
+static bool pause_until(void *runner, int64_t until_ns)
+{
+    return runner_wait(runner, until_ns, false);
+}
+
+static void pause_briefly(void *runner)
+{
+    (void)runner_wait(runner, job_now_ns() + 10 * MS_NS, false);
+}
+
+static void beat_meanwhile(void *runner)
+{
+    beat(runner);
+}
+
+/* --- reading --- */
+
+/* Stock etcd stores no modes or owners, so each machine keeps its own. */
+static void keep_local_access(struct ledger *l)
+{
+    ledger_each(p, l)
+    {
+        struct entry *all[] = {&p->base, &p->loaded, &p->shared};
+        const struct entry own =
+            p->local.kind != ENTRY_NONE ? p->local : p->base;
+        for (size_t i = 0; i < count_of(all); i++) {
+            if (all[i]->kind == own.kind) {
+                all[i]->mode = own.mode;
+                all[i]->uid = own.uid;
+                all[i]->gid = own.gid;
+            }
+        }
+    }
+}
+
+static bool read_local(struct share_world *w)
+{
+    struct runner *r = runner_of(w);
+    struct fault why;
+    const enum status st = local_scan(&r->local, &why);
+    if (r->source.side.is_plain) {
+        keep_local_access(&w->ledger);
+    }
+    w->facts.now_ns = job_now_ns();
+    return succeeds(r, st, &why);
+}
+
+static bool read_shared(struct share_world *w)
+{
+    struct runner *r = runner_of(w);
+    const struct board *b = &r->source.board;
+    struct fault why;
+    eventfd_t count;
+    if (r->records.blobs.has_lost_one) {
+        r->records.blobs.has_lost_one = false;
+        local_scan_distrust(&r->local);
+        w->ledger.revision = 0;
+    }
+    r->is_source_due |= r->source_events < 0 || w->ledger.revision == 0 ||
+                        eventfd_read(r->source_events, &count) == 0 ||
+                        source_has_new_accounts(&r->source);
+    if (r->is_source_due) {
+        r->is_source_due = !succeeds(r, source_refresh(&r->source, &why), &why);
+    }
+    r->source.side.is_plain = r->local.side.is_plain = b->is_unsupported;
+    if (b->is_unsupported) {
+        keep_local_access(&w->ledger);
+    }
+    w->facts.cluster = b->cluster;
+    w->facts.verdict = b->verdict;
+    w->facts.others = b->others;
+    w->facts.others_count = b->others_count;
+    choose_right(r);
+    return !r->is_source_due;
+}
+
+static bool read_service(struct share_world *w)
+{
+    struct runner *r = runner_of(w);
+    struct fault why;
+    return reload_survey(&r->reload, &w->facts) ||
+           succeeds(r,
+                    fault_set(&why, ST_IO, "cannot ask systemd about %s",
+                              r->settings.units),
+                    &why);
+}
+
+static bool save(struct share_world *w)
+{
+    struct runner *r = runner_of(w);
+    struct fault why;
+    return succeeds(r, records_save(&r->records, &w->ledger, &why), &why);
+}
+
+enum status runner_read(struct runner *r, struct fault *reterr)
+{
+    r->failure = ST_OK;
+    return read_shared(&r->world) && read_local(&r->world)
+               ? ST_OK
+               : fault_set(reterr, r->failure, "%s", r->why.text);
+}
+
+/* --- changing files --- */
+
+const char *runner_copies(struct runner *r)
+{
+    const time_t now = clock_unix_s();
+    char date[32] = "";
+    struct tm parts;
+    if (r->copies[0] == '\0') {
+        (void)strftime(date, sizeof date, RECORDS_COPIES "/%Y%m%d-%H%M%S",
+                       localtime_r(&now, &parts));
+        (void)path_join(r->records.directory, date, r->copies);
+    }
+    fields_set(&r->details, "copies", r->copies);
+    return r->copies;
+}
+
+static bool keep_copies(struct runner *r, const struct side *s,
+                        const struct steps *steps)
+{
+    struct fault why;
+    bool has_one = false;
+    for (size_t i = 0; i < steps->count; i++) {
+        has_one |= steps->all[i].keeps_copy;
+    }
+    if (has_one) {
+        ctl_note("saving the files that are replaced in %s", runner_copies(r));
+    }
+    return succeeds(r, stage_keep_copies(s, steps, r->copies, &why), &why);
+}
+
+static bool install(struct share_world *w, struct steps *steps)
+{
+    struct runner *r = runner_of(w);
+    struct fault why;
+    if (!keep_copies(r, &r->local.side, steps) ||
+        !succeeds(r, journal_install(&r->records, &r->local.side, steps, &why),
+                  &why)) {
+        return false;
+    }
+    findings_log_steps(&w->ledger, "installed", steps);
+    return true;
+}
+
+static bool commit(struct share_world *w)
+{
+    struct runner *r = runner_of(w);
+    struct fault why;
+    return succeeds(r, journal_commit(&r->records, &why), &why);
+}
+
+static bool take_back(struct share_world *w)
+{
+    struct runner *r = runner_of(w);
+    struct fault why;
+    return succeeds(r, journal_take_back(&r->records, &why), &why);
+}
+
+static bool publish(struct share_world *w, struct steps *steps)
+{
+    struct runner *r = runner_of(w);
+    r->is_source_due = true;
+    if (!keep_copies(r, &r->source.side, steps)) {
+        return false;
+    }
+    if (publisher_run(&r->source.side, steps, pause_briefly, r,
+                      &r->unpublished) != ST_OK) {
+        return false;
+    }
+    r->unpublished.text[0] = '\0';
+    findings_log_steps(&w->ledger, "published", steps);
+    return true;
+}
+
+/* --- the service --- */
+
+static void announce_trial(struct runner *r, bool restarts)
+{
+    fields_set(&r->state, "change", CHANGE_WAITING);
+    fields_set(&r->state, "restart", restarts ? "yes" : "");
+    runner_publish(r);
+}
+
+static bool check(struct share_world *w)
+{
+    struct runner *r = runner_of(w);
+    announce_trial(r, r->settings.restarts);
+    return check_passes(&r->settings, pause_briefly, r);
+}
+
+static bool has_changed(void *runner)
+{
+    struct runner *r = runner;
+    bool has = !read_local(&r->world);
+    ledger_each(p, &r->world.ledger)
+    {
+        has |= p->state != PATH_OWN && p->state != PATH_BUSY &&
+               p->hold < HOLD_LONG && !entry_equal(&p->local, &p->tried);
+    }
+    return has;
+}
+
+static enum outcome load(struct share_world *w, struct load_request request)
+{
+    struct runner *r = runner_of(w);
+    request.restarts |= r->settings.restarts;
+    request.grace_ns = r->settings.has_trial ? request.grace_ns : 0;
+    announce_trial(r, request.restarts);
+    const enum outcome outcome = reload_run(&r->reload, request);
+    if (outcome_is_bad(outcome)) {
+        ctl_warn("after a change of %s, %s", w->ledger.roots[0].local,
+                 outcome_text(outcome));
+    }
+    return outcome;
+}
+
+/* --- its life --- */
+
+void runner_init(struct runner *r, const struct share_settings *settings)
+{
+    scoped_arena arena = {0};
+    struct facts *f = &r->world.facts;
+    uint32_t random = 0;
+    *r = (struct runner){.world = {.read_local = read_local,
+                                   .read_shared = read_shared,
+                                   .read_service = read_service,
+                                   .save = save,
+                                   .install = install,
+                                   .commit = commit,
+                                   .take_back = take_back,
+                                   .check = check,
+                                   .load = load,
+                                   .claim = claim,
+                                   .release = release,
+                                   .tell = tell,
+                                   .publish = publish},
+                         .settings = *settings,
+                         .source_events = -1,
+                         .is_source_due = true};
+    records_init(&r->records, settings->name);
+    (void)share_run_dir(share_machine_root(), settings->name, r->run_dir);
+    const struct side side = {.ledger = &r->world.ledger,
+                              .blobs = &r->records.blobs};
+    r->local = (struct local_scan){
+        .side = side, .events = -1, .has_trial = settings->has_trial};
+    r->source =
+        (struct source){.side = side, .on_path = beat_meanwhile, .arg = r};
+    r->source.side.is_source = true;
+    r->source.side.stores_names = strcmp(settings->owners, "numbers") != 0;
+    r->source.side.machine = f->machine;
+    r->reload = (struct reload){.settings = &r->settings,
+                                .state = &r->state,
+                                .last = &r->local.reload,
+                                .pause = pause_until,
+                                .has_changed = has_changed,
+                                .arg = r};
+    (void)!getrandom(&random, sizeof random, GRND_NONBLOCK);
+    f->jitter_ns = random % JITTER_NS;
+    f->merge = blobs_merge;
+    f->arg = &r->records.blobs;
+}
+
+static void clear_ledger(struct runner *r)
+{
+    ledger_fini(&r->world.ledger);
+    r->world.ledger = (struct ledger){0};
+    arena_clear(&r->arena);
+}
+
+enum status runner_open(struct runner *r, struct fault *reterr)
+{
+    struct ledger *l = &r->world.ledger;
+    clear_ledger(r);
+    names_split(r->settings.ignore, &l->ignore);
+    enum status st = roots_find_local(&r->settings, &r->arena, l, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
+    if (!source_is_reachable(r->settings.mount)) {
+        return fault_set(reterr, ST_NO_LEADER, "the mount at %s does not work",
+                         r->settings.mount);
+    }
+    verdict_name(machine_own_name(&r->arena), r->world.facts.machine);
+    r->world.facts.serial = records_serial(&r->records);
+    st = roots_find_sources(&r->settings, &r->arena, l, reterr);
+    st = st == ST_OK ? records_load(&r->records, &r->arena, l, reterr) : st;
+    st = st == ST_OK ? source_open(&r->source, reterr) : st;
+    return st == ST_OK ? records_create(&r->records, reterr) : st;
+}
+
+void runner_fini(struct runner *r)
+{
+    source_close(&r->source);
+    ledger_fini(&r->world.ledger);
+    arena_fini(&r->reload.arena);
+    buf_fini(&r->reload.watched);
+    buf_fini(&r->state);
+    buf_fini(&r->details);
+    arena_fini(&r->arena);
 }

@@ -1,55 +1,59 @@
-/* A running share: its files, its claim on the trial, and the state that it
- * publishes. Everything runs in one thread, with blocking calls on the mount.
+/* A share on a real machine: the `struct share_world` of its disk, its mount
+ * and systemd. Everything runs in one thread, with blocking calls on the mount.
  * A share that is stuck in such a call therefore loses its claim. */
 #ifndef CMD_SHARE_RUNNER_H
 #define CMD_SHARE_RUNNER_H
 
-#include "cmd/share/settings.h"
-#include "cmd/share/verdict.h"
-#include "cmd/share/watcher.h"
-#include "lib/base/time_units.h"
+#include "cmd/share/local_scan.h"
+#include "cmd/share/records.h"
+#include "cmd/share/reload.h"
+#include "cmd/share/source.h"
 
-#define BEAT_NS (3 * SECOND_NS) /* how often a claim shows that it is alive */
-
+/* It must not move. */
 struct runner {
-    struct share_settings settings; /* with the resolved directory */
-    const char *run_dir;
+    struct share_world world;
+    struct share_settings settings;
+    struct arena arena;
+    struct records records;
+    struct local_scan local;
+    struct source source;
+    struct reload reload;
+
+    char run_dir[PATH_MAX];
     struct buf state, details; /* see state.h */
+    char copies[PATH_MAX];     /* where replaced files are saved; may be "" */
 
-    struct inventory files;
-    struct watcher watcher;
-    struct inventory_summary summary;
-    /* What the service needs although no file has changed. */
-    enum file_change forced;
-    /* Counts failed calls on the mount. A reload at such a time may have failed
-     * for the same reason. */
-    uint64_t troubles;
-    int64_t failing_ns; /* since when scans have been failing, or 0 */
+    int source_events;  /* an eventfd, or -1 if the source is not watched */
+    bool is_source_due; /* it may have changed since it was read */
 
-    struct verdict claim; /* this machine's last record; serial 0 if none */
-    int64_t write_ns;     /* when to write it next, or 0 */
+    struct verdict claim; /* this machine's, while beat_ns is not 0 */
+    int64_t beat_ns;      /* when to renew it */
+    /* The last time at which the board has refused this machine, or 0. */
+    int64_t refused_ns;
+
+    /* The first failure of this round; ST_OK if there was none. */
+    enum status failure;
+    struct fault why;
+    struct fault unpublished; /* why publishing has failed last, or "" */
 };
 
-/* Sets the unit's status text. */
-void runner_notify(bool is_ready, const char *format, ...)
-    __attribute__((format(printf, 2, 3)));
-void runner_announce(const struct runner *s);
+/* Does not access the mount. `settings` stays with the caller. */
+void runner_init(struct runner *r, const struct share_settings *settings);
+/* Finds the roots, and loads the ledger. ST_NO_LEADER: the mount does not work
+ * now. After a failure, it can be repeated. */
+enum status runner_open(struct runner *r, struct fault *reterr) MUST_USE;
+void runner_fini(struct runner *r);
+
+/* Reads both sides. */
+enum status runner_read(struct runner *r, struct fault *reterr) MUST_USE;
+/* Returns the directory for copies of replaced files, and publishes it. */
+const char *runner_copies(struct runner *r);
 /* Writes the files of state.h. */
-void runner_publish(struct runner *s);
+void runner_publish(struct runner *r);
 
-/* Returns false after a failure, and then retries during later waits. */
-bool runner_scan(struct runner *s, enum scan_depth depth);
-/* If there is nothing else to do, reads the files that scans have skipped. */
-void runner_read_rest(struct runner *s);
-/* Takes in the events that have arrived, without waiting for a pause. */
-void runner_catch_up(struct runner *s);
-/* Keeps the inventory and the claim current. Returns at `until_ns`, after a
- * scan, or when the verdict may have changed. */
-void runner_wait(struct runner *s, int64_t until_ns);
-/* What the service needs now. */
-enum file_change runner_change(const struct runner *s);
-
-/* Writes the claim with this outcome, and retries during later waits. */
-void runner_record(struct runner *s, enum outcome outcome);
+/* Takes in events and renews the claim. Returns at `until_ns`, or with true if
+ * a scan of the local files is due. With `wants_source`, it also returns true
+ * if the source may have changed. */
+bool runner_wait(struct runner *r, int64_t until_ns, bool wants_source);
 
 #endif

@@ -1,5 +1,9 @@
 #include "cmd/share/settings.h"
 
+#include <fnmatch.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "cmd/local/local_machine.h"
@@ -33,6 +37,44 @@ static const char *trim_path(struct arena *arena, const char *path)
     return arena_text(arena, text);
 }
 
+const char *share_machine_root(void)
+{
+    const char *root = getenv("KEELFS_ROOT");
+    return root != NULL ? root : "";
+}
+
+const char *share_departure(const char *name, char ret[PATH_MAX])
+{
+    (void)snprintf(ret, PATH_MAX, "%s/etc/keelfs/left/keelfs-share@%s",
+                   share_machine_root(), name);
+    return ret;
+}
+
+const char *share_variable(const char *base, size_t root,
+                           char ret[VARIABLE_SIZE])
+{
+    (void)snprintf(ret, VARIABLE_SIZE, "%s%.0u", base,
+                   root > 0 ? (unsigned)root + 1 : 0);
+    return ret;
+}
+
+static void read_roots(struct arena *arena, const struct buf *variables,
+                       struct share_settings *s)
+{
+    char name[VARIABLE_SIZE];
+    for (size_t i = 0; i < SHARE_ROOTS_MAX; i++) {
+        const char *local = trim_path(
+            arena, fields_get(variables, share_variable("DIRECTORY", i, name)));
+        const char *source = trim_path(
+            arena, fields_get(variables, share_variable("SOURCE", i, name)));
+        if (i == 0 || local[0] != '\0') {
+            s->roots[s->roots_count++] = (struct share_root){
+                local,
+                source[0] != '\0' ? source : join(arena, s->mount, local, "")};
+        }
+    }
+}
+
 struct share_settings share_settings_of(struct arena *arena, const char *name,
                                         const struct buf *variables)
 {
@@ -42,17 +84,13 @@ struct share_settings share_settings_of(struct arena *arena, const char *name,
         .name = arena_text(arena, bytes_of(name)),
         .share = join(arena, "keelfs-share@", name, ".service"),
         .mount = trim_path(arena, strsep(&mounts, ":")),
-        .directory = trim_path(arena, fields_get(variables, "DIRECTORY")),
-        .source = trim_path(arena, fields_get(variables, "SOURCE")),
         .units = copy(arena, variables, "UNITS"),
         .check = copy(arena, variables, "CHECK"),
         .ignore = copy(arena, variables, "IGNORE"),
         .owners = copy(arena, variables, "OWNERS"),
         .restarts = fields_has(variables, "RESTART", "yes"),
-        .has_trial = fields_has(variables, "TRIAL", "yes")};
-    if (s.source[0] == '\0') {
-        s.source = join(arena, s.mount, s.directory, "");
-    }
+        .has_trial = !fields_has(variables, "TRIAL", "no")};
+    read_roots(arena, variables, &s);
     if (s.units[0] == '\0') {
         s.units = join(arena, name, ".service", "");
     }
@@ -72,6 +110,14 @@ bool share_settings_load(const char *name, struct buf *ret_variables)
     buf_append(ret_variables, buf_bytes(&unit->environment));
     (void)unit_read_environment_files(unit, ret_variables);
     return true;
+}
+
+bool share_is_enabled(const struct share_settings *s)
+{
+    scoped_buf link = {0};
+    struct stat found;
+    buf_printf(&link, SHARE_UNITS_DIR "/multi-user.target.wants/%s", s->share);
+    return lstat(buf_text(&link), &found) == 0;
 }
 
 static const char *drop_in_dir(const char *name, struct buf *ret)
@@ -118,6 +164,13 @@ static void put_assignment(struct buf *to, const char *assignment)
     buf_puts(to, "\"\n");
 }
 
+/* The unit itself sets none of these. */
+static bool is_further_root_unset(const char *assignment)
+{
+    return fnmatch("@(DIRECTORY|SOURCE)+([0-9])=", assignment, FNM_EXTMATCH) ==
+           0;
+}
+
 void share_drop_in_change(struct buf *text, const struct buf *variables)
 {
     if (text->size == 0) {
@@ -133,6 +186,9 @@ void share_drop_in_change(struct buf *text, const struct buf *variables)
         const char *line = strstr(old, buf_text(&start));
         line = line != NULL ? line + 1 : old + text->size;
         const char *end = strchrnul(line, '\n');
+        if (end == line && is_further_root_unset(assignment)) {
+            continue;
+        }
         buf_printf(&changed, "%.*s", (int)(line - old), old);
         put_assignment(&changed, assignment);
         buf_puts(&changed, end + (*end != '\0'));

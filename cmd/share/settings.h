@@ -2,8 +2,12 @@
 #ifndef CMD_SHARE_SETTINGS_H
 #define CMD_SHARE_SETTINGS_H
 
+#include <limits.h>
+
+#include "cmd/share/ledger.h"
 #include "lib/base/arena.h"
 #include "lib/base/buf.h"
+#include "lib/base/fault.h"
 
 #define SHARE_UNITS_DIR "/etc/systemd/system"
 
@@ -12,7 +16,9 @@ struct share_settings {
     const char *name;  /* such as "nginx" */
     const char *share; /* such as "keelfs-share@nginx.service" */
     const char *mount; /* the mount point */
-    const char *directory, *source;
+    /* As they were given, from DIRECTORY, SOURCE, DIRECTORY2, SOURCE2... */
+    struct share_root roots[SHARE_ROOTS_MAX];
+    size_t roots_count; /* at least 1 */
     const char *units;  /* separated by spaces; some may only group others */
     const char *check;  /* a shell command, or "" */
     const char *ignore; /* patterns, separated by spaces */
@@ -21,12 +27,26 @@ struct share_settings {
     bool has_trial;     /* one machine tries a change first */
 };
 
+/* Returns $KEELFS_ROOT, which precedes the paths of a share's own files, or "".
+ */
+const char *share_machine_root(void);
+
+/* Returns the file by which `keelfs leave` records that it has disabled the
+ * share (cmd/local/departure.h). */
+const char *share_departure(const char *name, char ret[PATH_MAX]);
+
+#define VARIABLE_SIZE 16
+/* Returns the name of a root's variable. `base` is DIRECTORY or SOURCE. */
+const char *share_variable(const char *base, size_t root,
+                           char ret[VARIABLE_SIZE]);
 /* `variables` are fields (lib/pki/fields.h). */
 struct share_settings share_settings_of(struct arena *arena, const char *name,
                                         const struct buf *variables);
 /* Asks systemd for the variables that the share would start with. Returns false
  * if it does not respond, or lacks the unit. */
 bool share_settings_load(const char *name, struct buf *ret_variables);
+
+bool share_is_enabled(const struct share_settings *s);
 
 /* `keelfs share` keeps its settings in a drop-in of the unit. The text is empty
  * if there is none, and writing an empty text removes it. */

@@ -1,38 +1,22 @@
-/* `keelfs sharing`, which the units keelfs-share@ and keelfs-reload@ run. */
+/* `keelfs sharing`, which a share's units and dpkg's hooks run. */
 
-#include <errno.h>
 #include <fnmatch.h>
+#include <signal.h>
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "cmd/common/job.h"
 #include "cmd/ctl/message.h"
 #include "cmd/local/local_machine.h"
-#include "cmd/local/units.h"
-#include "cmd/share/binding.h"
 #include "cmd/share/commands.h"
-#include "cmd/share/local_files.h"
-#include "cmd/share/owners_monitor.h"
+#include "cmd/share/conversion.h"
+#include "cmd/share/follower.h"
+#include "cmd/share/packages.h"
+#include "cmd/share/roots.h"
 #include "cmd/share/state.h"
-#include "cmd/share/trial.h"
+#include "lib/base/dir.h"
 #include "lib/base/text.h"
-#include "lib/pki/records.h"
 
-#define BOUND_NS         (2 * SECOND_NS) /* between looks at the binding */
-#define RETRY_MS_AWAITED 5000
-
-struct sharing {
-    struct arena arena;
-    struct runner runner;
-    struct trial trial;
-    const char *given_directory;
-    /* keelfs may be waiting for such a service. So it starts with its local
-     * files, and is reloaded later. */
-    bool is_early;
-    bool has_started;
-    bool has_warned; /* that the binding cannot be recorded */
-    struct owners_monitor owners;
-};
+#define RETRY_MS_CONVERSION 2000
 
 static struct share_settings read_settings(struct arena *arena,
                                            const char *name)
@@ -45,318 +29,155 @@ static struct share_settings read_settings(struct arena *arena,
     return share_settings_of(arena, name, &variables);
 }
 
-/* --- the daemons --- */
-
-static bool is_active(const struct unit *unit)
+static void take_back(const char *name)
 {
-    return unit->active == SYSTEMD_ACTIVE;
+    struct records records;
+    struct fault why;
+    records_init(&records, name);
+    if (journal_take_back(&records, &why) != ST_OK) {
+        ctl_warn("%s", why.text);
+    }
 }
 
-static bool starts_early(const struct unit *unit)
+/* --- a bound share --- */
+
+static bool has_loaded_all(const char *name)
 {
-    return unit->starts_early;
+    scoped_buf state = {0};
+    share_state_read("", name, SHARE_STATE, &state);
+    return fields_has(&state, "change", "") && fields_has(&state, "busy", "");
 }
 
-/* The job of an active unit is a reload. */
-static bool waits_to_start(const struct unit *unit)
-{
-    return unit->has_job && !is_active(unit) &&
-           unit->active != SYSTEMD_RELOADING;
-}
-
-static bool any_daemon(const struct share_settings *s,
-                       bool (*test)(const struct unit *unit))
+static bool any_daemon_starts_early(const struct share_settings *s)
 {
     scoped_arena arena = {0};
     struct units daemons;
-    bool has = false;
+    bool does = false;
     (void)daemons_read(&arena, s->units, &daemons);
     for (size_t i = 0; i < daemons.count; i++) {
-        has |= test(&daemons.all[i]);
+        does |= daemons.all[i].starts_early;
     }
-    return has;
+    return does;
 }
 
-/* --- binding --- */
-
-static enum status seed(const struct share_settings *s, struct fault *reterr)
+/* The service waits for this unit, and so does not start on outdated files.
+ * keelfs may itself be waiting for an early service, which is reloaded later.
+ */
+static void convert_at_start(const struct share_settings *s)
 {
-    enum status st = binding_unbind(s->directory, reterr);
-    if (st == ST_OK) {
-        st = binding_seed(s, OWNERS_NUMBERS, reterr);
-    }
-    if (st == ST_OK) {
-        ctl_note("copied %s to %s", s->directory, s->source);
-    }
-    return st == ST_EXISTS ? ST_OK : st;
-}
-
-static enum status await_source(struct sharing *g, struct fault *reterr)
-{
-    const struct share_settings *s = &g->runner.settings;
-    for (bool has_explained = g->has_started;; machine_sleep_ms(1000)) {
-        enum source_state source;
-        enum status st = binding_find_source(s, &source, reterr);
-        if (st == ST_OK && source == SOURCE_MISSING && !g->has_started &&
-            !binding_is_recorded(s) && (st = seed(s, reterr)) == ST_OK) {
-            st = binding_find_source(s, &source, reterr);
+    const bool is_early = any_daemon_starts_early(s);
+    struct fault why, last = {""};
+    follower_notify(is_early, SHARE_LACKING "%s", s->roots[0].source);
+    while (conversion_run(s, !is_early && has_loaded_all(s->name), &why) !=
+           ST_OK) {
+        if (strcmp(why.text, last.text) != 0) {
+            ctl_warn(
+                "%s; to start %s on its files from before sharing, stop %s",
+                why.text, s->units, s->share);
         }
-        /* What has replaced the source of a running share may go again. */
-        if (st == ST_OK ? source == SOURCE_PRESENT
-                        : !g->has_started || st == ST_DENIED) {
-            return st;
-        }
-        if (source == SOURCE_MISSING && !has_explained) {
-            has_explained = true;
-            ctl_warn("%s is missing: bring it back with 'keelfs undo %s', or "
-                     "copy this machine's old local files there with "
-                     "'systemctl reenable %s && systemctl restart %s'",
-                     s->source, s->source, s->share, s->share);
-        }
-        runner_notify(g->is_early, SHARE_WAITING "%s", s->source);
+        last = why;
+        machine_sleep_ms(RETRY_MS_CONVERSION);
     }
 }
 
-static enum status bind_anew(const struct share_settings *s,
-                             struct fault *reterr)
+/* If that fails, the next start converts it. */
+static void convert_at_stop(const struct share_settings *s)
 {
-    const enum status st = binding_unbind(s->directory, reterr);
-    return st == ST_OK ? binding_bind(s, reterr) : st;
-}
-
-static enum status open_watcher(struct runner *s, struct fault *reterr)
-{
-    const int error =
-        watcher_open(&s->watcher, &s->files, s->settings.directory);
-    return error == 0 ? ST_OK
-                      : fault_sys(reterr, error,
-                                  "cannot watch %s (see "
-                                  "fs.inotify.max_user_instances)",
-                                  s->settings.directory);
-}
-
-/* A daemon may have files of the earlier mount open, so it is reloaded. */
-static enum status bind_again(struct sharing *g, struct fault *reterr)
-{
-    struct runner *s = &g->runner;
-    enum status st = await_source(g, reterr);
-    if (st == ST_OK && !binding_is_bound(&s->settings)) {
-        st = bind_anew(&s->settings, reterr);
-        st = st == ST_OK ? open_watcher(s, reterr) : st;
-        inventory_distrust(&s->files);
-        s->forced = s->forced > FILE_TOUCHED ? s->forced : FILE_TOUCHED;
-    }
-    if (st == ST_OK) {
-        inventory_expire(&s->files, ""); /* events may have been missed */
-        (void)runner_scan(s, SCAN_CONTENTS);
-        runner_announce(s);
-    }
-    return st;
-}
-
-/* A running share can be enabled, or enabled again. */
-static void record_binding(struct sharing *g)
-{
-    const struct share_settings *s = &g->runner.settings;
     struct fault why;
-    if (!g->has_warned && !binding_is_recorded(s) &&
-        binding_record(s, &why) != ST_OK) {
-        g->has_warned = true;
-        ctl_warn("%s, so a later start copies the local files if %s is missing",
-                 why.text, s->source);
+    if (conversion_run(s, has_loaded_all(s->name), &why) != ST_OK) {
+        ctl_warn("%s, so it has its files from before sharing", why.text);
+        ctl_check(conversion_unbind(s, &why), &why);
     }
 }
 
-/* --- the unit's start --- */
+/* --- the unit --- */
 
-/* The service need not wait until the files have been read. */
-static enum status start(struct sharing *g, struct fault *reterr)
+/* A restart keeps the record of the daemons that a change has ended. */
+static void begin_state(struct runner *r)
 {
-    struct runner *s = &g->runner;
-    char directory[PATH_MAX];
-    enum status st = binding_resolve(g->given_directory, directory, reterr);
-    if (st != ST_OK) {
-        return st;
-    }
-    s->settings.directory = arena_text(&g->arena, bytes_of(directory));
-    if (path_is_within(s->settings.mount, directory) &&
-        s->settings.mount[0] != '\0') {
-        return fault_set(reterr, ST_INVALID,
-                         "%s has the mount point: correct DIRECTORY",
-                         directory);
-    }
-    st = await_source(g, reterr);
-    /* The local files show which accounts the service needs. */
-    owners_record_fini(&g->owners.local);
-    local_files_record_owners(directory, &g->owners.local);
-    /* The directory may be a link to the source itself. */
-    if (st == ST_OK && !binding_is_bound(&s->settings)) {
-        st = bind_anew(&s->settings, reterr);
-    }
-    st = st == ST_OK ? open_watcher(s, reterr) : st;
-    if (st != ST_OK) {
-        return st;
-    }
-    record_binding(g);
-    while (!runner_scan(s, SCAN_NAMES)) {
-        machine_sleep_ms(1000);
-        if (!binding_is_bound(&s->settings)) {
-            return fault_set(reterr, ST_IO, "%s is no longer bound", directory);
-        }
-    }
-    return ST_OK;
-}
-
-/* systemd would let a service that waits for this unit start on its local files
- * if the unit failed. Requires= is no remedy, because the service would then
- * stop whenever this unit does. */
-static void start_or_exit(struct sharing *g)
-{
-    const struct share_settings *s = &g->runner.settings;
-    struct fault why;
-    while (start(g, &why) != ST_OK) {
-        ctl_error("%s", why.text);
-        if (g->is_early || !any_daemon(s, waits_to_start)) {
-            runner_notify(false, "%s", why.text);
-            exit(CTL_ERROR);
-        }
-        ctl_error("%s.service waits until %s is shared; to start it on its "
-                  "local files, stop %s",
-                  s->name, g->given_directory, s->share);
-        runner_notify(false, "%s.service waits: %s", s->name, why.text);
-        machine_sleep_ms(RETRY_MS_AWAITED);
-    }
-    g->has_started = true;
-}
-
-/* Whether `keelfs share` vouches that the service has these files. */
-static bool is_loaded(const struct runner *s)
-{
-    scoped_buf since = {0};
-    bool is_current =
-        file_read(s->run_dir, SHARE_IS_LOADED, &since, NULL) == ST_OK;
-    const time_t since_s = strtoll(buf_text(&since), NULL, 10);
-    (void)!file_delete(s->run_dir, SHARE_IS_LOADED, NULL);
-    inventory_each (f, &s->files) {
-        /* A verdict changes the ctime of the top directory. */
-        const time_t changed_s =
-            f->path[0] != '\0' ? f->stat.st_ctime : f->stat.st_mtime;
-        is_current &= since_s == 0 || changed_s < since_s;
-    }
-    return is_current;
-}
-
-/* Changes were not watched until now, so a running service is reloaded. So is
- * one whose failure other machines are waiting on. */
-static enum file_change first_change(const struct sharing *g)
-{
-    scoped_arena arena = {0};
-    const struct runner *s = &g->runner;
-    char own[VERDICT_NAME_SIZE];
-    struct verdict last;
-    uint64_t cluster;
-    if (is_loaded(s)) {
-        return FILE_UNCHANGED;
-    }
-    if (any_daemon(&s->settings, is_active)) {
-        /* At a boot without a quorum, it cannot wait for a verdict. */
-        const bool is_alone =
-            g->is_early &&
-            verdict_cluster(s->settings.directory, &cluster) == ESTALE;
-        return is_alone ? FILE_TOUCHED : FILE_CHANGED;
-    }
-    verdict_name(machine_own_name(&arena), own);
-    const bool is_awaited = s->settings.has_trial &&
-                            verdict_read(s->settings.directory, &last) == 0 &&
-                            outcome_is_bad(last.outcome) &&
-                            strcmp(last.machine, own) == 0;
-    return is_awaited ? FILE_CHANGED : FILE_UNCHANGED;
-}
-
-static void open_runner(struct sharing *g, const char *name)
-{
-    struct runner *s = &g->runner;
-    scoped_buf dir = {0}, earlier = {0};
-    const char *given = getenv("RUNTIME_DIRECTORY");
-    buf_printf(&dir, SHARE_RUN_DIR "/%s", name);
-    s->run_dir = given != NULL ? given : arena_text(&g->arena, buf_bytes(&dir));
-    s->settings = read_settings(&g->arena, name);
-    names_split(s->settings.ignore, &s->files.ignore);
-    s->files.has_trial = s->settings.has_trial;
-    /* A restart keeps the record of the daemons that a change has ended. */
-    share_state_read("", name, SHARE_STATE, &earlier);
+    scoped_buf earlier = {0};
+    share_state_read(share_machine_root(), r->settings.name, SHARE_STATE,
+                     &earlier);
     registry_each (field, &earlier) {
         if (fnmatch("+([!=]).service=*", field, FNM_EXTMATCH) == 0) {
-            buf_append(&s->state, (struct bytes){(const uint8_t *)field,
+            buf_append(&r->state, (struct bytes){(const uint8_t *)field,
                                                  strlen(field) + 1});
         }
     }
-    fields_set(&s->state, "units", s->settings.units);
-    fields_set(&s->state, "restart", s->settings.restarts ? "yes" : "");
-    fields_set(&s->state, "owners", s->settings.owners);
-    fields_set(&s->details, "ignore", s->settings.ignore);
-    g->trial.runner = s;
-    g->given_directory = s->settings.directory;
-    g->is_early = any_daemon(&s->settings, starts_early);
+    fields_set(&r->state, "units", r->settings.units);
+    fields_set(&r->state, "owners", r->settings.owners);
+    fields_set(&r->state, "restart", r->settings.restarts ? "yes" : "");
+    runner_publish(r);
 }
 
-static _Noreturn void run(const char *name)
+static _Noreturn void start(const char *name)
 {
-    static struct sharing sharing;
-    struct sharing *g = &sharing;
-    struct runner *s = &g->runner;
+    static struct runner runner;
+    static struct arena arena;
+    const struct share_settings s = read_settings(&arena, name);
     struct fault why;
-    open_runner(g, name);
-    start_or_exit(g);
-    inventory_accept(&s->files);
-    s->forced = first_change(g);
-    fields_set(&s->state, "directory", s->settings.directory);
-    if (!g->is_early) {
-        daemons_order_stop(&s->settings);
+    runner_init(&runner, &s);
+    if (roots_find_local(&s, &arena, &(struct ledger){0}, &why) != ST_OK) {
+        follower_notify(false, "%s", why.text);
+        ctl_fail(CTL_ERROR, "%s", why.text);
     }
-    if (daemons_order(&s->settings)) {
-        (void)systemctl("daemon-reload", NULL, NULL);
+    take_back(name);
+    if (conversion_is_due(&s)) {
+        convert_at_start(&s);
     }
-    runner_publish(s);
-    runner_announce(s);
-    (void)runner_scan(s, SCAN_CONTENTS);
-    g->trial.loaded_digest =
-        s->forced == FILE_UNCHANGED ? s->summary.digest : 0;
-    for (int64_t look_ns = 0;;) {
-        if (job_now_ns() >= look_ns) {
-            if (!binding_is_bound(&s->settings) ||
-                watcher_has_lost_top(&s->watcher)) {
-                ctl_check(bind_again(g, &why), &why);
-            }
-            record_binding(g);
-            look_ns = job_now_ns() + BOUND_NS;
-        }
-        runner_read_rest(s);
-        const int64_t until_ns = trial_step(&g->trial);
-        owners_monitor_step(&g->owners, s);
-        runner_publish(s);
-        runner_wait(s, until_ns < look_ns ? until_ns : look_ns);
+    begin_state(&runner);
+    follower_run(&runner);
+}
+
+/* The other machines no longer wait for one that has left the share. */
+static void withdraw(const struct share_settings *s)
+{
+    static struct runner runner;
+    struct board *b = &runner.source.board;
+    runner_init(&runner, s);
+    if (records_exist(&runner.records) && runner_open(&runner, NULL) == ST_OK &&
+        board_read(b) == 0) {
+        (void)board_tell(b, NULL, s->name);
     }
 }
 
 static int stop(const char *name)
 {
     scoped_arena arena = {0};
-    scoped_buf state = {0};
-    char directory[PATH_MAX];
-    struct fault why;
     const struct share_settings s = read_settings(&arena, name);
-    share_state_read("", name, SHARE_STATE, &state);
-    const char *bound = fields_get(&state, "directory");
-    if (bound[0] == '\0') {
-        ctl_check(binding_resolve(s.directory, directory, &why), &why);
-        bound = directory;
+    char departure[PATH_MAX];
+    take_back(name);
+    if (conversion_is_bound(&s)) {
+        convert_at_stop(&s);
     }
-    ctl_check(binding_unbind(bound, &why), &why);
-    if (name[0] != '\0' && !binding_is_enabled(&s)) {
-        daemons_unorder(name);
-    } else if (name[0] != '\0') {
-        (void)daemons_order(&s);
+    const bool is_leaving = access(share_departure(name, departure), F_OK) == 0;
+    if (is_leaving || !share_is_enabled(&s)) {
+        withdraw(&s);
+    }
+    if (is_leaving) {
+        struct records records;
+        records_init(&records, name);
+        records_forget(&records);
+        packages_remove_hooks();
+    }
+    return 0;
+}
+
+/* --- all shares --- */
+
+static int serve_all(const char *verb, const char *argument)
+{
+    char path[PATH_MAX];
+    scoped_dir shares =
+        dir_open(path_join(share_machine_root(), SHARE_RECORDS_DIR, path));
+    dir_each (name, &shares) {
+        if (strcmp(verb, "before-dpkg") == 0) {
+            packages_before(name, (pid_t)strtol(argument, NULL, 10));
+        } else if (strcmp(verb, "after-dpkg") == 0) {
+            packages_after(name, (pid_t)strtol(argument, NULL, 10));
+        } else {
+            take_back(name);
+        }
     }
     return 0;
 }
@@ -364,11 +185,15 @@ static int stop(const char *name)
 int ctl_sharing(const struct args *a)
 {
     const char *verb = a->words_count == 2 ? a->words[0] : "";
+    (void)signal(SIGIO, SIG_IGN); /* see side.c */
     if (strcmp(verb, "start") == 0) {
-        run(a->words[1]);
+        start(a->words[1]);
     }
     if (strcmp(verb, "stop") == 0) {
         return stop(a->words[1]);
+    }
+    if (fnmatch("@(before-dpkg|after-dpkg|recover)", verb, FNM_EXTMATCH) == 0) {
+        return serve_all(verb, a->words[1]);
     }
     if (strcmp(verb, "reload") != 0) {
         ctl_fail(CTL_BAD_ARGS, "only keelfs's units run 'keelfs sharing': did "

@@ -1,41 +1,60 @@
-/* What a running share publishes in /run/keelfs-share/NAME, for
- * keelfs-reload@, `keelfs share` and `keelfs status`. Both files hold fields
- * (lib/pki/fields.h). */
+/* The files in /run/keelfs-share/NAME, through which a running share talks with
+ * keelfs-reload@, `keelfs share`, `keelfs status` and dpkg's hooks. */
 #ifndef CMD_SHARE_STATE_H
 #define CMD_SHARE_STATE_H
 
+#include <limits.h>
+
 #include "lib/base/buf.h"
+#include "lib/base/fault.h"
 
 #define SHARE_RUN_DIR "/run/keelfs-share"
 
 /* The unit's status texts. The source follows each. */
 #define SHARE_SHARING "Sharing "
-#define SHARE_WAITING "Waiting for "
+#define SHARE_LACKING "Waiting for "
 
-/* Every user may read this file. Its fields are:
- *   directory, units, restart, owners  from the settings
- *   change   one of the values below, or "" if the service has every change
- *   busy     "yes" if changes of a file no longer reload the service
- *   UNIT     for a daemon that a change has ended, see daemons.h */
+/* Every user may read this file. Its fields (lib/pki/fields.h) are:
+ *   units, owners  from the settings
+ *   restart   "yes" if keelfs-reload@ must restart the daemons
+ *   change    "waiting" while a change awaits its trial, here or elsewhere
+ *   problems  the codes of the findings, separated by spaces
+ *   UNIT      for a daemon that a change has ended, see daemons.h */
 #define SHARE_STATE    "state"
-#define CHANGE_WAITING "waiting" /* for its trial, here or elsewhere */
-#define CHANGE_HELD    "held"    /* it has failed its trial or its check */
+#define CHANGE_WAITING "waiting"
 
 /* Only root may read this file, because it tells about the share's contents:
- *   machine, cause   where and why a held change has failed
- *   busy, ignore     the busy file, and the patterns that are ignored already
- * is_new           "yes" if that is one of many new files
- *   findings         the lines of owners_check() */
+ *   findings  lines as those of owners_check(), which they include
+ *   served    the ID of the last order that has been carried out
+ *   differs   "yes" if some path's versions still differed then
+ *   copies    the directory in which that order has saved files */
 #define SHARE_DETAILS "details"
 
-/* If this file exists at the start, the service needs no reload. If it holds a
- * time in seconds, that is true only of files that are older. */
-#define SHARE_IS_LOADED "loaded"
-/* This file makes keelfs-reload@NAME.path start the reload. */
-#define SHARE_CHANGED "changed"
+/* The share reads and removes these two files. The first has a word and an ID,
+ * as in "reset 123". The second says that dpkg has run. */
+#define SHARE_ORDER    "order"
+#define SHARE_PACKAGED "packaged"
+#define ORDER_WORDS                                                            \
+    {                                                                          \
+        "wait", "reset", "publish"                                             \
+    } /* by enum share_order */
 
+/* The codes of findings. */
+#define SHARE_HELD_BACK    "share_held_back"
+#define SHARE_CONFLICT     "share_conflict"
+#define SHARE_LOST_TRACK   "share_lost_track"
+#define SHARE_LOCAL_CHANGE "share_local_change"
+#define SHARE_STALLED      "share_stalled"
+#define SHARE_STALE_MOUNT  "share_stale_mount"
+#define SHARE_BUSY_FILE    "busy_file"
+
+const char *share_run_dir(const char *root, const char *name,
+                          char ret[PATH_MAX]);
 /* Reads one of the files, and leaves *ret empty if that fails. */
 void share_state_read(const char *root, const char *name, const char *file,
                       struct buf *ret);
+/* Writes a file for the share to read. That fails unless the share runs. */
+enum status share_message_send(const char *name, const char *file,
+                               const char *text, struct fault *reterr) MUST_USE;
 
 #endif

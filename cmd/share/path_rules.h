@@ -1,0 +1,16 @@
+/* The part of rules.c that compares the versions of each path. */
+#ifndef CMD_SHARE_PATH_RULES_H
+#define CMD_SHARE_PATH_RULES_H
+
+#include "cmd/share/rules.h"
+
+/* Gives each path PATH_OWN or PATH_EQUAL, and notes its local version. */
+void paths_observe(struct ledger *l);
+/* Then moves the bases that need no action, and sets every state. */
+void paths_classify(struct ledger *l, const struct facts *f);
+/* Fills the lists of this machine's record. */
+void paths_record(struct ledger *l, struct machine_record *ret);
+/* Names the local version in a record of a failure. */
+uint64_t path_failure_print(struct ledger *l, const struct share_path *p);
+
+#endif
