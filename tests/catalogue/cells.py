@@ -95,7 +95,7 @@ class Trials:
         is_up = self.fleet.within(is_current, 2)
         self.fleet.within(lambda: not any(self.fleet.warnings()))  # the member rejoins
         used_local = OTHERS_NUMBER in seen
-        self.judge("reboot", is_up and not used_local and self.arrives(), "the daemon runs on its local files" * used_local)
+        self.judge("reboot", is_up and not used_local and self.arrives(), "the daemon runs on its first files" * used_local)
 
 
 def try_service(trials, service, settings, log_path):

@@ -17,12 +17,14 @@ CELLS = {
     "vim": "viewing a file in vim reloads nothing",
     "burst": "after eight edits, one a second, all daemons have the last",
     "reboot": "after a reboot, the daemon answers only with the shared setting",
-    "typo": "a typo stops at most one machine",
+    "typo": "a typo stays on its machine, and stops no other",
     "tells": "`keelfs status` warns of that typo on at least one machine",
-    "heals": "its correction reaches all daemons without another command",
+    "heals": "its correction there reaches all daemons without another command",
 }
 QUIET_SECONDS = 4  # in which nothing may happen
 TYPO_SECONDS = 10  # in which a typo would spread: longer than the trial of a change
+IS_SHARED = 'cmp "$file" "/cluster$file" && [[ $(findmnt -no FSTYPE --target "$file") != *keelfs* ]]'
+FINGERPRINT = 'cksum <"$file"'
 UNDO = """path=/cluster$file
 keelfs undo "$path" "$(keelfs changes "$path" | awk '$1 ~ /^[0-9]+$/ { print $1; exit }')" --yes"""
 
@@ -58,6 +60,14 @@ class Sharing(Trials):
         time.sleep(QUIET_SECONDS)
         return activity == self.fleet.activity()
 
+    def harm_of_typo(self, before):
+        """Describes what the first machine's typo has done to the others. One that nothing notices is shared."""
+        others = self.fleet.machines[1:]
+        if not self.fleet.within(lambda: all(m.number() for m in others), 1 / 5):
+            return "another machine's daemon is down"
+        has_spread = any(m.must(FINGERPRINT) != before for m in others)
+        return "another machine has the typo" * (has_spread and not self.fleet.service.hides_typo)
+
     # --- the trials ---
 
     def share(self):
@@ -66,7 +76,7 @@ class Sharing(Trials):
         for m in fleet.machines:
             status, output = m.attempt(fleet.settings.share)
             fleet.log("%s shares, with status %d:\n%s" % (m.name, status, output))
-            if status != 0 or "keelfs" not in m.must('findmnt -no FSTYPE --target "$file"'):
+            if status != 0 or m.attempt(IS_SHARED)[0] != 0:
                 self.set("name", Cell("the command fails on %s, or shares nothing" % m.name))
                 raise tap.Failure("the service is not shared: " + output[-300:])
         self.judge("join", self.arrives())
@@ -110,16 +120,16 @@ class Sharing(Trials):
         fleet = self.fleet
         fleet.each(lambda m: m.must("systemctl reset-failed"))  # earlier starts must not count toward systemd's limit
         self.calm()
+        before = self.last.must(FINGERPRINT)
         self.first.must("spoil")
         if not fleet.service.hides_typo:
             fleet.within(lambda: any(fleet.warnings()))
         time.sleep(TYPO_SECONDS)
-        survives = fleet.within(lambda: fleet.numbers().count(None) <= 1, 1 / 5)
-        self.set("typo", Cell("" if survives else "%d daemons are down" % fleet.numbers().count(None)))
+        self.set("typo", Cell(self.harm_of_typo(before)))
         if fleet.within(lambda: any(fleet.warnings()), 0 if fleet.service.hides_typo else 1 / 5):
             self.set("tells", Cell())
         else:
             is_swallowed = fleet.service.hides_typo and all(fleet.numbers())
             self.set("tells", Cell("no machine warns", is_excused=is_swallowed))
-        self.edit(self.last, "mend; ")
+        self.edit(self.first, "mend; ")
         self.judge("heals", self.arrives(1.5))

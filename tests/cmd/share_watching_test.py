@@ -1,112 +1,171 @@
 #!/usr/bin/env python3
-"""What a running share does to its mount, without systemd."""
+"""What a running share notices, and what that costs, without systemd."""
 
 import contextlib
 import os
 import re
 
-from harness import rig, tap
-from harness.calls import put, read
+from harness import cached, remote, rig, tap
+from harness.calls import put, read, read_or_none, revision
 from harness.shares import Share
 from harness.tap import expect, expect_equal, test
 
 
 @contextlib.contextmanager
 def mounted(base):
-    rig.need_root("a bind mount")
+    rig.need_root("a share")
     with contextlib.closing(rig.Node(base=base, mounts=("a",))) as node:
         node.start()
         yield node.mounts[0]
 
 
-@test(limit=90, needs=["strace", "unshare"])
-def an_edit_makes_the_share_look_at_no_other_file(base):
+def fill(top, *paths):
+    for path in paths:
+        os.makedirs(os.path.dirname(top + "/" + path), exist_ok=True)
+        put(top + "/" + path, b"0")
+
+
+def traced(base):
+    """With -y, each line has the whole path."""
+    return ["strace", "-f", "-y", "-o", base + "/trace", "-e", "trace=%file,%process"]
+
+
+def calls_since(base, start, pattern):
+    return [line for line in read(base + "/trace")[start:].decode().splitlines() if re.search(pattern, line)]
+
+
+@test(limit=90, needs=["strace"])
+def an_edit_makes_the_share_look_at_no_other_shared_file(base):
     """Each look costs a distant mount several round trips."""
     with mounted(base) as root:
-        for path in "app/conf", "app/neighbor", "app/sub/conf", "app/other/neighbor":
-            os.makedirs(os.path.dirname(root + "/" + path), exist_ok=True)
-            put(root + "/" + path, b"0")
-        traced = ["strace", "-o", base + "/trace", "-e", "trace=%file"]
-        with Share(base, root, root + "/app", base + "/etc", traced) as share:
-            expect(share.starts(), share.output())
-            tap.wait_until(lambda: len(re.findall(rb'"neighbor",.*O_PATH', read(base + "/trace"))) == 2, 30,
-                           "the first check of the owners")
-            start = len(read(base + "/trace"))
-            for n, path in enumerate(("conf", "sub/conf") * 2, 1):
-                put(root + "/app/" + path, b"%d" % n)
-                share.reload("an edit of " + path)
-            expect_equal(read(base + "/trace")[start:].count(b'"neighbor"'), 0, "the looks at other files")
+        fill(root, "app/conf", "app/neighbor", "app/sub/conf", "app/other/neighbor")
+        with Share(base, root, root + "/app", base + "/etc", traced(base)) as share:
+            share.settle()
+            share.settle()  # the first check of the owners is over
+            start, looks = len(read(base + "/trace")), re.escape(root) + "/app.*neighbor"
+            expect(calls_since(base, 0, looks), "the trace shows no look")
+            for n, (top, path) in enumerate(((t, p) for t in (share.source, share.directory) for p in ("conf", "sub/conf")), 1):
+                put(top + "/" + path, b"%d" % n)
+                share.reload("an edit of %s/%s" % (top, path))
+                expect_equal((share.read(path), read(share.source + "/" + path)), (b"%d" % n,) * 2)
+            expect_equal(calls_since(base, start, looks), [], "the looks at other files")
             # The files of a directory that replaces another have no events of their own.
-            os.mkdir(root + "/next")
-            put(root + "/next/conf", b"new")
+            fill(root, "next/new")
             os.rename(root + "/app/sub", root + "/previous")
             os.rename(root + "/next", root + "/app/sub")
             share.reload("the replacement of a directory")
+            expect_equal(os.listdir(share.directory + "/sub"), ["new"])
 
 
-@test(limit=60, needs=["unshare"])
-def a_directory_that_links_to_its_source_is_only_watched(base):
-    """A bind mount of the source on itself would refuse renames into it."""
+@test(limit=90, needs=["strace"])
+def an_idle_share_does_nothing_and_its_restart_reads_no_shared_file(base):
     with mounted(base) as root:
-        os.mkdir(root + "/app")
+        fill(base + "/etc", "conf", "sub/conf")
+        with Share(base, root, root + "/app", base + "/etc", traced(base)) as share:
+            for _ in range(2):
+                share.settle()
+            at = revision(root)
+            share.kill()
+            share.spawn()
+            share.settle()
+            expect_equal(calls_since(base, 0, re.escape(root) + r"/app.*conf\b"), [], "the looks at shared files")
+
+            def is_idle():
+                """Reading the counter causes requests too."""
+                start = len(read(base + "/trace"))
+                counts = [cached.figures(root)["requests_total"] for _ in range(3)]
+                tap.settle(2.5)  # longer than any of its polls
+                more = cached.figures(root)["requests_total"] - counts[2]
+                return not calls_since(base, start, "") and more <= counts[2] - counts[1]
+            tap.wait_until(is_idle, 20, "a time without a request, a process or a look at a file")
+            expect_equal((revision(root), share.loads()), (at, []), "the revision and the loads")
+
+
+@test(limit=120)
+def a_share_on_a_remote_mount_sees_its_own_first_copy(base):
+    """That mount's log can lag behind its revision, as it does in every fourth run here."""
+    with contextlib.closing(remote.Server(base=base)) as server:
+        server.start()
+        with contextlib.closing(remote.Remote(base, server.endpoint, "remote", rig.PATIENT)) as mount:
+            mount.start()
+            for n in range(12):
+                fill(base, "etc%d/conf" % n)
+                with Share(base, mount.root, "%s/app%d" % (mount.root, n), "%s/etc%d" % (base, n)) as share:
+                    expect(share.starts(), share.output())
+                    share.settle()
+
+
+@test(limit=60)
+def a_directory_that_links_to_its_source_is_refused(base):
+    """Its service would depend on the mount."""
+    with mounted(base) as root:
+        fill(root, "app/conf")
         os.symlink(root + "/app", base + "/etc")
         with Share(base, root, root + "/app", base + "/etc") as share:
-            expect(share.starts(), share.output())
-            seen = "/proc/%d/root%s" % (share.process.pid, root)
-            put(seen + "/draft", b"new")
-            os.rename(seen + "/draft", seen + "/app/conf")
-            share.reload("a rename")
+            expect(not share.starts() and "replace a link to the mount by a copy" in share.output(), share.output())
+        expect_equal((os.listdir(root + "/app"), read(root + "/app/conf")), (["conf"], b"0"))
 
 
-@test(limit=90, needs=["unshare"])
-def an_edit_through_a_new_hard_link_changes_both_names(base):
+def edit_through_a_hard_link(base, side):
     """The first name gets no event. With its old hash, the last edit would look like no change."""
     with mounted(base) as root:
-        os.mkdir(root + "/app")
-        conf, link = root + "/app/conf", root + "/app/link"
-        put(conf, b"0")
+        fill(root, "app/conf")
         with Share(base, root, root + "/app", base + "/etc") as share:
-            expect(share.starts(), share.output())
-            steps = (put, conf, b"1"), (os.link, conf, link), (put, link, b"2"), (os.unlink, link), (put, conf, b"1")
+            share.settle()
+            conf, link = (getattr(share, side) + name for name in ("/conf", "/link"))
+            steps = (os.link, conf, link), (put, link, b"1"), (os.unlink, link), (put, conf, b"0")
             for step, *arguments in steps:
                 step(*arguments)
                 share.reload("%s%s" % (step.__name__, arguments))
+                for name in "conf", "link":
+                    expect_equal(share.read(name), read_or_none(share.source + "/" + name), name)
+            expect_equal(share.loads()[-4:], ["0", "1", "1", "0"], "the loads")
 
 
-@test(limit=90, needs=["unshare"], soak="waits for the share's periodic looks")
-def a_linked_source_is_watched_again_after_its_replacement(base):
-    """Its watches stay with the old directories, as they do with a detached mount, and get no event."""
+@test(limit=90)
+def an_edit_through_a_new_hard_link_changes_both_names(base):
+    edit_through_a_hard_link(base, "directory")
+
+
+@test(limit=90)
+def an_edit_through_a_new_hard_link_on_the_mount_changes_both_names(base):
+    edit_through_a_hard_link(base, "source")
+
+
+@test(limit=90)
+def both_sides_are_watched_again_after_the_replacement_of_their_parent(base):
+    """The watches stay with the old directories, as they do with a detached mount, and get no event."""
     with mounted(base) as root:
-        for top in "top", "next0", "next1":
-            os.makedirs("%s/%s/app/sub" % (root, top))
-            put("%s/%s/app/sub/conf" % (root, top), top.encode())
-        os.symlink(root + "/top/app", base + "/etc")
-        with Share(base, root, root + "/top/app", base + "/etc") as share:
-            expect(share.starts(), share.output())
-            for n, absence_s in enumerate((5, 0)):
-                put(root + "/top/app/sub/conf", b"edit")
+        fill(root, "top/app/sub/conf")
+        os.mkdir(base + "/top")
+        with Share(base, root, root + "/top/app", base + "/top/app") as share:
+            share.settle()
+            for n, side in enumerate((root, base)):
+                fill(side, "next/app/sub/conf", "next/app/new%d" % n)
+                os.rename(side + "/top", side + "/old")
+                os.rename(side + "/next", side + "/top")
+                share.reload("the replacement of %s/top" % side)
+                put(side + "/top/app/sub/conf", b"edit")
                 share.reload("an edit")
-                os.rename(root + "/top", "%s/old%d" % (root, n))
-                tap.settle(absence_s)
-                os.rename("%s/next%d" % (root, n), root + "/top")
-                share.reload("an absence of %d s" % absence_s)
+                expect_equal((share.read("sub/conf"), read(share.source + "/sub/conf")), (b"edit",) * 2)
 
 
-@test(limit=90, needs=["unshare"], soak="waits for a trial")
-def only_its_own_verdict_is_restored(base):
+@test(limit=90, soak="waits for a trial")
+def another_machines_verdict_is_not_overwritten(base):
     """After an undo, another machine can claim the same number. The two would overwrite each other for ever."""
     with mounted(base) as root:
-        app, name, other = root + "/app", "user.keelfs-trial.1", b"stopped other 0 0 0 1 1"
-        os.mkdir(app)
-        with Share(base, root, app, base + "/etc", ["env", "TRIAL=yes"]) as share:
-            expect(share.starts(), share.output())
-            put(app + "/conf", b"0")
+        app, other = root + "/app", b"stopped other 0 0 0 1 1"
+        fill(base + "/etc", "conf")
+        with Share(base, root, app, base + "/etc", TRIAL="yes") as share:
+            share.settle()
+            put(base + "/etc/conf", b"1")
             share.reload("an edit")
-            tap.wait_until(lambda: os.getxattr(app, name).startswith(b"good "), 30, "the verdict")
+            name, = (name for name in os.listxattr(app) if re.fullmatch(r"user\.keelfs-trial\.\d+", name))
+            expect(os.getxattr(app, name).startswith(b"good "), os.getxattr(app, name))
             os.setxattr(app, name, os.getxattr(app, name).replace(b"good", b"trying", 1))
-            tap.wait_until(lambda: os.getxattr(app, name).startswith(b"good "), 30, "the restored verdict")
+            tap.wait_until(lambda: not os.getxattr(app, name).startswith(b"trying "), 30, "the end of its own stale claim")
             os.setxattr(app, name, other)
-            tap.settle(3)
+            share.settle()
             expect_equal(os.getxattr(app, name), other)
 
 

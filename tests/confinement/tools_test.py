@@ -147,8 +147,8 @@ def commands_that_write_local_files_follow_no_link_of_another_user(base):
         expect_equal(shell("ls -A; cat *", site.pki), "ca.key\nSECRET key\n")
 
 
-@test(limit=120, needs=("unshare",))
-def a_shared_directory_is_not_bound_through_a_link(base):
+@test(limit=120)
+def a_share_follows_no_link_to_its_source(base):
     with site_at(base) as site:
         shell("mkdir etc etc/web; echo 1 >etc/web/conf; ln -s etc roots", base)
         shell("ln -s %s link; ln -s %s up" % (site.pki, base), site.confined)
@@ -158,14 +158,15 @@ def a_shared_directory_is_not_bound_through_a_link(base):
 
         for source in ("/a/link", "/a/up/pki", "/a/link/new"):
             with sharing(source) as share:
-                expect(not share.starts() and REFUSED in share.output(), source + ": " + share.output())
-        expect_equal(os.listdir(site.pki), ["ca.key"])
+                share.settle("share_stalled")
+                expect(REFUSED in share.output(), source + ": " + share.output())
+        expect_equal((os.listdir(site.pki), os.listdir(base + "/etc/web")), (["ca.key"], ["conf"]))
         with sharing("/a/etc/web") as share:
             expect(share.starts() and "copied" in share.output(), "the first machine's copy: " + share.output())
         shell("echo shared >etc/web/conf", site.confined)
         with sharing("/a/etc/web") as share:
-            expect(share.starts(), share.output())
-            expect_equal(share.read("conf"), b"shared\n", "the bound directory")
+            share.settle()
+            expect_equal(share.read("conf"), b"shared\n", "a later machine's file")
 
 
 @test(limit=120)

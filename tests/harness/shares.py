@@ -1,48 +1,91 @@
-"""Runs the program of keelfs-share@web without systemd, in namespaces of its own."""
+"""Runs the program of keelfs-share@web without systemd, on a machine whose own files are in a directory."""
 
 import contextlib
 import os
+import signal
 import socket
 import subprocess
 import tempfile
 
 from harness import calls, rig, tap
 
-# Every unit is active, and has no job.
+# Every unit is active, and has no job. A reload records the first line of `conf`, and waits while the file `gate`
+# exists. A line that begins with "typo" makes it fail.
 SYSTEMCTL = r"""#!/bin/sh
-[ "$1" = show ] || exit 0
-while [ "$1" != -- ]; do shift; done
-shift
-printf 'Id=%s\nActiveState=active\nResult=success\n\n' "$@"
+case "$*" in
+show*--*)
+    [ -z "$SHOW_DELAY" ] || sleep "$SHOW_DELAY"
+    while [ "$1" != -- ]; do shift; done
+    shift
+    printf 'Id=%s\nLoadState=loaded\nActiveState=active\nResult=success\n\n' "$@" ;;
+start*keelfs-reload@web.service)
+    value=-
+    [ ! -f "$DIRECTORY/conf" ] || read -r value <"$DIRECTORY/conf"
+    echo "$value" >>"$KEELFS_ROOT/loads"
+    while [ -e "$KEELFS_ROOT/gate" ]; do sleep 0.05; done
+    [ "${value#typo}" = "$value" ] ;;
+esac
 """
+FOLDERS = "run/keelfs-share/web", "var/lib/dpkg", "etc/dpkg/dpkg.cfg.d", "etc/keelfs"
 
 
 class Share(contextlib.AbstractContextManager):
-    """`wrap` is put before the command."""
+    """`wrap` is put before the command. The variables are those of the unit, which has no trials by default."""
 
-    def __init__(self, base, mount, source, directory, wrap=()):
-        self.place, self.directory = tempfile.mkdtemp(dir=base), directory
-        for program, text in ("systemctl", SYSTEMCTL), ("systemd-run", "#!/bin/sh\n"):
-            calls.put(self.place + "/" + program, text.encode())
-            os.chmod(self.place + "/" + program, 0o755)
-        calls.put(self.place + "/loaded", b"")  # the start causes no reload
+    def __init__(self, base, mount, source, directory, wrap=(), **variables):
+        rig.need_root("a share")
+        self.place, self.source, self.directory, self.wrap = tempfile.mkdtemp(dir=base), source, directory, wrap
+        self.run_dir, self.records = self.place + "/run/keelfs-share/web", self.place + "/var/lib/keelfs-share/web"
+        for folder in FOLDERS:
+            os.makedirs(self.place + "/" + folder)
+        self.name = os.path.basename(self.place)
+        calls.put(self.place + "/etc/keelfs/mount.env", b"KEELFS_MACHINE=%s\n" % self.name.encode())
+        for name, text in ("systemctl", SYSTEMCTL), ("systemd-run", "#!/bin/sh\n"), ("loads", ""):
+            calls.put(self.place + "/" + name, text.encode())
+            os.chmod(self.place + "/" + name, 0o755)
+        self.environment = {"PATH": self.place + ":" + os.environ["PATH"], "KEELFS_ROOT": self.place, "TRIAL": "no",
+                            "DIRECTORY": directory, "KEELFS_MOUNT": mount, "SOURCE": source, **rig.SANITIZERS, **variables}
         self.manager = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         self.manager.bind(self.place + "/notify")
         self.manager.setblocking(False)
-        with open(self.place + "/log", "w") as log:
-            self.process = subprocess.Popen(
-                ["unshare", "--pid", "--mount-proc", "--kill-child", *wrap, rig.keelfs(), "sharing", "start", "web"],
-                env={"PATH": self.place + ":" + os.environ["PATH"], "DIRECTORY": directory, "KEELFS_MOUNT": mount,
-                     "SOURCE": source, "RUNTIME_DIRECTORY": self.place, "NOTIFY_SOCKET": self.place + "/notify",
-                     **rig.SANITIZERS}, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+        self.orders = self.reloads = 0
+        self.spawn()
 
-    def __exit__(self, *_):
-        self.process.kill()
-        self.process.wait()
+    def __exit__(self, kind, *_):
+        self.kill()
         self.manager.close()
+        if kind is not None:
+            tap.note("the share of %s has loaded %s:\n%s" % (self.directory, self.loads(), self.output()))
+
+    def spawn(self):
+        with open(self.place + "/log", "a") as log:
+            self.process = subprocess.Popen([*self.wrap, rig.keelfs(), "sharing", "start", "web"], preexec_fn=os.setpgrp,
+                                            env={**self.environment, "NOTIFY_SOCKET": self.place + "/notify"},
+                                            stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+
+    def kill(self):
+        if self.process.poll() is None:
+            os.killpg(self.process.pid, signal.SIGKILL)
+            self.process.wait()
+
+    def run(self, *words):
+        """Runs another command of the machine."""
+        done = subprocess.run(words, env=self.environment, stdin=subprocess.DEVNULL, capture_output=True, text=True)
+        tap.expect_equal((done.returncode, done.stderr), (0, ""), "the result of %s" % (words,))
 
     def output(self):
         return calls.read(self.place + "/log").decode()
+
+    def loads(self):
+        return calls.read(self.place + "/loads").decode().splitlines()
+
+    def field(self, name, file="details"):
+        """Reads a field of cmd/share/state.h."""
+        text = (calls.read_or_none(self.run_dir + "/" + file) or b"").decode()
+        return dict(field.split("=", 1) for field in text.split("\0") if field).get(name, "")
+
+    def problems(self):
+        return self.field("problems", "state").split()
 
     def starts(self):
         """Waits until the share is ready or has exited, and returns whether it is ready."""
@@ -52,11 +95,25 @@ class Share(contextlib.AbstractContextManager):
         tap.wait_until(lambda: is_ready() or self.process.poll() is not None, 30, "the start of the share")
         return self.process.poll() is None
 
-    def read(self, name):
-        """Reads a file of the directory as the service would."""
-        return calls.read("/proc/%d/root%s/%s" % (self.process.pid, self.directory, name))
+    def order(self, word):
+        """Gives an order, as `keelfs share` does, and waits for its end. Returns the codes of the problems."""
+        self.orders += 1
+        calls.put(self.place + "/order", b"%s %d" % (word.encode(), self.orders))
+        os.rename(self.place + "/order", self.run_dir + "/order")
+        tap.wait_until(lambda: self.field("served") == str(self.orders) or self.process.poll() is not None, 60,
+                       "the end of the order '%s'" % word)
+        tap.expect(self.process.poll() is None, "the share has exited")
+        return [line.split("\t")[0] for line in self.field("findings").splitlines()]
+
+    def settle(self, *problems):
+        """Waits until the share has dealt with all earlier changes, and expects exactly these problems."""
+        tap.expect_equal(self.order("wait"), list(problems), "the problems")
+        self.reloads = len(self.loads())
 
     def reload(self, what):
-        """Waits until the share asks for a reload, and then acts as keelfs-reload@ does."""
-        tap.wait_until(lambda: os.path.exists(self.place + "/changed"), 30, "the reload after " + what)
-        os.unlink(self.place + "/changed")
+        """Waits until the share has noticed a change by itself, and has dealt with it."""
+        tap.wait_until(lambda: len(self.loads()) > self.reloads, 30, "the reload after " + what)
+        self.settle()
+
+    def read(self, name):
+        return calls.read_or_none(self.directory + "/" + name)

@@ -22,8 +22,9 @@ sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from bugs import BUGS, CHANGES, MACHINES, MEMBERS, RARE, SQUALLS, STALLS, TIMING
 from client_bugs import CLIENT_BUGS
 from mount_bugs import MOUNT_BUGS
+from share_bugs import SHARE_BUGS
 
-BUGS = BUGS + CLIENT_BUGS + MOUNT_BUGS
+BUGS = BUGS + CLIENT_BUGS + MOUNT_BUGS + SHARE_BUGS
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 SEED_SECONDS = 60  # a run takes a fraction of one; a bug may make it hang
@@ -102,7 +103,8 @@ def build(directory, more):
         if done.returncode != 0:
             sys.exit(done.stdout)
     done = subprocess.run(["ninja", "-C", out, "tests/sim/keelfs-sim",
-                           "tests/sim/read_lease_walks", "tests/client/mirror/client_sim", *more], **quiet)
+                           "tests/sim/read_lease_walks", "tests/client/mirror/client_sim",
+                           "tests/cmd/share_sim", *more], **quiet)
     if done.returncode != 0:
         sys.exit(done.stdout)
     return os.path.join(out, "tests/sim/keelfs-sim")
@@ -151,6 +153,15 @@ def hunt_client(simulator, environment, first_seed, seeds):
     return None, "not found"
 
 
+def hunt_share(simulator, environment, first_seed, seeds):
+    """The simulation of shares. Each of its stories runs with these seeds."""
+    done = subprocess.run(
+        [os.path.join(os.path.dirname(simulator), "../cmd/share_sim")],
+        env=dict(environment, SEED=str(first_seed), SHARE_SEEDS=str(seeds)), capture_output=True, text=True)
+    found = re.findall(r"seed (\d+) FAILED: (.*)", done.stderr)
+    return min(((int(seed) - first_seed + 1, why) for seed, why in found), default=(None, "not found"))
+
+
 def hunt_mounts(simulator, environment, first_seed):
     """Each of its programs has to find it, on real mounts. The torture needs Debian's Python."""
     environment = dict(environment, SEED=str(first_seed),
@@ -176,6 +187,8 @@ def hunt(simulator, name, first_seed, seeds):
         return hunt_client(simulator, environment, first_seed, seeds)
     if any(name == bug[0] for bug in MOUNT_BUGS):
         return hunt_mounts(simulator, environment, first_seed)
+    if any(name == bug[0] for bug in SHARE_BUGS):
+        return hunt_share(simulator, environment, first_seed, seeds)
     if name in SQUALLS:
         return hunt_leases(simulator, environment, first_seed, seeds)
     if name in TIMING:

@@ -55,8 +55,8 @@ TEST(settings, the_environment_is_read_as_systemctl_shows_it)
     const struct share_settings s =
         share_settings_of(&arena, "app", &variables);
     EXPECT_TEXT(s.check, "a=\"$b\" \\\n\t\0331");
-    EXPECT_TEXT(s.directory, "/etc/app");
-    EXPECT_TEXT(s.source, "/cluster/etc/app");
+    EXPECT_TEXT(s.roots[0].local, "/etc/app");
+    EXPECT_TEXT(s.roots[0].source, "/cluster/etc/app");
     EXPECT_TEXT(s.units, "app.service");
     EXPECT_TEXT(s.ignore, "");
     EXPECT(s.has_trial && !s.restarts);

@@ -19,16 +19,56 @@ TEST(verdict, each_code_and_field_is_read)
     EXPECT_TEXT(v.machine, "web-1.a_b");
     EXPECT_INT(v.cluster, 0xff);
     EXPECT_INT(v.version.names, 0x1a);
-    EXPECT_INT(v.version.patterns, 0x2b);
+    EXPECT_INT(v.version.scope, 0x2b);
     EXPECT_INT(v.version.revision, 300);
     EXPECT_INT(v.beats, 4);
+    EXPECT(!v.is_confirmed);
+    EXPECT_TEXT(v.holder, "");
     EXPECT_INT(parse("none a 0 0 0 0 0").outcome, OUTCOME_NONE);
-    EXPECT_INT(parse("trying a 0 0 0 0 0").outcome, OUTCOME_TRYING);
     EXPECT_INT(parse("check-failed a 0 0 0 0 0").outcome, OUTCOME_CHECK_FAILED);
     EXPECT_INT(parse("reload-failed a 0 0 0 0 0").outcome,
                OUTCOME_RELOAD_FAILED);
     EXPECT_INT(parse("stopped a 0 0 0 0 0").outcome, OUTCOME_STOPPED);
     EXPECT_INT(parse("timed-out a 0 0 0 0 0").outcome, OUTCOME_TIMED_OUT);
+}
+
+/* That is all that 0.11.0 writes. */
+TEST(verdict, a_claim_may_lack_the_last_verdict)
+{
+    const struct verdict v = parse("trying web-1 ff 1a 2b 300 4");
+    EXPECT_TEXT(v.holder, "web-1");
+    EXPECT_INT(v.beats, 4);
+    EXPECT_INT(v.outcome, OUTCOME_NONE);
+    EXPECT_TEXT(v.machine, "");
+    EXPECT(!v.tries_edit);
+    EXPECT_INT(parse("trying a 0 0 0 0 0 - trying b -").outcome, OUTCOME_NONE);
+}
+
+static void expect_format(const struct verdict *v, const char *wanted)
+{
+    scoped_buf text = {0}, again = {0};
+    verdict_format(v, &text);
+    EXPECT_TEXT(buf_text(&text), wanted);
+    const struct verdict read = parse(wanted);
+    verdict_format(&read, &again);
+    EXPECT_TEXT(buf_text(&again), wanted);
+}
+
+/* 0.11.0 reads the first seven words. */
+TEST(verdict, the_last_verdict_stands_during_a_claim)
+{
+    struct verdict v = {.outcome = OUTCOME_GOOD,
+                        .machine = "a",
+                        .cluster = 0xff,
+                        .version = {0x1a, 0x2b, 300},
+                        .is_confirmed = true,
+                        .beats = 4};
+    expect_format(&v, "good a ff 1a 2b 300 4 confirmed");
+    v.holder[0] = 'b';
+    v.tries_edit = true;
+    expect_format(&v, "trying b ff 1a 2b 300 4 confirmed good a edit");
+    expect_format(&(struct verdict){.holder = "b"},
+                  "trying b 0 0 0 0 0 - none _ -");
 }
 
 TEST(verdict, a_malformed_value_says_nothing)

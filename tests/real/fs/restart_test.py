@@ -507,25 +507,24 @@ def a_watch_that_is_added_during_a_crash_works_or_fails(base):
             expect_events(watcher, name + ": CREATE f")
 
 
-@test(limit=90, needs=["strace", "unshare"])
+@test(limit=90, needs=["strace"])
 def a_share_watches_a_directory_whose_listing_was_aborted(base):
     """A crash of keelfs fails the calls in flight. Here, that hits the first listing of a new directory."""
-    rig.need_root("a bind mount")
-    aborts = ["strace", "-o", base + "/trace", "-P", base + "/etc/new", "-e", "trace=getdents64",
-              "-e", "inject=getdents64:error=ECONNABORTED:when=1"]
     with running(member(base)) as node:
         root = node.mounts[0]
+        aborts = ["strace", "-f", "-o", base + "/trace", "-P", root + "/conf/new", "-e", "trace=getdents64",
+                  "-e", "inject=getdents64:error=ECONNABORTED:when=1"]
         os.makedirs(root + "/draft/sub")
         os.mkdir(root + "/conf")
+        put(root + "/conf/first", b"x")
         with Share(base, root, root + "/conf", base + "/etc", aborts) as share:
-            expect(share.starts(), share.output())
-            put(root + "/conf/first", b"x")
-            share.reload("a new file")  # the scans of the start are over
+            share.settle()
             os.rename(root + "/draft", root + "/conf/new")
             share.reload("a new directory")
             expect(b"ECONNABORTED" in read(base + "/trace"), "no listing was aborted")
             ctl(node, "put", "/conf/new/sub/f", "x")
             share.reload("a change below that directory")
+            expect_equal(share.read("new/sub/f"), b"x")
 
 
 @test(limit=60, needs=["mount"])

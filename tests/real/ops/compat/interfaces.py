@@ -81,6 +81,7 @@ def embedded_names(program):
     # A problem's code precedes its text, in a call or in a table.
     before = r'(?:note|warning|critical|_problem|finding_set)\([^";]*|\[\w+\] = \{|\n +\{(?="deploy_)'
     codes = re.findall(rf'(?:{before})"([a-z_]+)",\s*"', sources("admin/status", "cmd/status"))
+    codes += re.findall(r'#define \w+ +"(share_[a-z_]+|busy_file)"', sources("cmd/share"))  # status passes these on
     variables = re.findall(r'(?:_setting\("|"(?=ETCD_ROOT_|KEELFS_CORE_))([A-Z_]+)"', sources("cmd", "lib"))
     for kind, found in ("problem", codes), ("variable", set(variables) - {"SERVICE_RESULT"}):  # that one is systemd's
         yield from (f"{kind} {name}" for name in found if name.encode() + b"\0" in contents)

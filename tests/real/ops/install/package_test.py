@@ -44,6 +44,7 @@ def previous_packages(base, packages, version=release.PREVIOUS):
         if name == "keelfs":
             for helper in ("share", "leader"):  # only earlier releases have them
                 (tree / "usr/lib/keelfs" / helper).touch(0o755)
+            (tree / "usr/lib/systemd/system/keelfs-reload@.path").touch()
         for path in [*tree.glob("usr/lib/systemd/system/*"), *tree.glob("usr/lib/keelfs/*"), tree / "DEBIAN/md5sums"]:
             if path.name in sources:
                 text = released(sources[path.name])

@@ -244,7 +244,8 @@ def learn(ids, written, printed):
     """Maps the IDs on the page to the IDs of this run."""
     now = {masked(line): ID.findall(line) for line in printed}
     for line in written:
-        ids.update(zip(ID.findall(line), now.get(masked(line), ())))
+        found = [ID.findall(other) for other in printed if "…" in line and is_so([line], [other])]
+        ids.update(zip(ID.findall(line), found[0] if found else now.get(masked(line), ())))
 
 
 def changed(ids, line):

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""The transcripts of the tutorial and the README, under a real systemd and with Debian's nginx and Redis. The machines
-need what tests/catalogue/README.md says. GUIDE=1 prints the transcript."""
+"""The transcripts of the tutorial, the README and the guide to sharing, under a real systemd and with Debian's nginx
+and Redis. The machines need what tests/catalogue/README.md says. GUIDE=1 prints the transcript."""
 
 import contextlib
 import os
@@ -49,6 +49,11 @@ def follow(*pages):
 @tap.test(limit=600)
 def the_tutorial_works(_):
     follow("getting-started/TUTORIAL.md")
+
+
+@tap.test(limit=600, soak="the tutorial has most of its commands")
+def the_guide_to_sharing_works(_):
+    follow(("guides/SERVICES.md", None, "Recipes"))
 
 
 @tap.test(limit=600, soak="the tutorial has the same commands")

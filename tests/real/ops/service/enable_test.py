@@ -173,8 +173,9 @@ def install_names_the_outdated_units_and_uninstall_waits_for_their_end(_):
         m.say("keelfs enable election app && %s && %s --each {name}" % (REGISTER, RENDER))
         expect("restart" not in m.say("/keelfs install"), "units are named although nothing has changed")
         output = m.say("cp /keelfs /root/new && echo >>/root/new && /root/new install")
-        for unit in "keelfs", "keelfs-share@app", "keelfs-leader@app", "keelfs-register@app", "keelfs-render@pool":
+        for unit in "keelfs", "keelfs-leader@app", "keelfs-register@app", "keelfs-render@pool":
             expect("systemctl restart %s.service" % unit in output, output)
+        expect("keelfs-share@" not in output, "the share has not restarted by itself: " + output)
         m.say("set -e\n" + "\n".join(re.findall(r"(?m)^  (systemctl .*)", output)))
         expect("restart" not in m.say("keelfs install"), "units are named after their restart")
 

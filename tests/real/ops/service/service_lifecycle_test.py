@@ -63,7 +63,7 @@ def an_upgrade_hides_old_failures_and_starts_old_shares_at_boot(base):
     expect(notice in units_test.install(packaged, current_packages()), "the package names the share")
     for m in ms:
         reboot(m)
-        eventually(m, "grep new /etc/renew/cert")
+        eventually(m, "grep new /etc/renew/cert && systemctl is-active keelfs-share@renew && ! findmnt /etc/renew")
     eventually(static, "test -e /run/keelfs-leader/app/ended")
     await_problem(static, "hunter2")
     say(static, "! " + leaks)
@@ -195,7 +195,7 @@ def a_boot_has_no_cycle_and_no_unrelated_service_waits(base):
     booted(n1)
     for name in "router", "dns":
         await_leader([n1], name)
-    say(n1, "grep new /etc/renew/cert && ! journalctl | grep -i 'found ordering cycle'")
+    say(n1, "systemctl is-active keelfs-share@renew && ! journalctl | grep -i 'found ordering cycle'")
 
 
 @test(limit=600, needs=NEEDS, soak="boots machines")
@@ -216,7 +216,7 @@ def the_manual_changes_to_the_packages_and_removes_keelfs(base):
     package_test.copy_packages(n2, "keelfs_*", "keelfs-server_*")
     say(n2, "cd /tmp/new; " + commands(page, "Change from the static program to the packages"))
     for _ in range(2):
-        eventually(n2, "grep new /etc/renew/cert && keelfs status | grep '2 standbys'")
+        eventually(n2, "systemctl is-active keelfs-share@renew && keelfs status | grep '2 standbys'")
         say(n2, "systemctl is-enabled keelfs && systemctl is-active keelfs-reboot")
         say(n2, "systemctl is-active keelfs-agent@conf && readlink /proc/$(systemctl show -P MainPID keelfs)/exe", "/usr/bin/")
         expect_equal(say(n2, "find /etc/systemd -name 'keelfs*' -xtype l"), "", "the dangling links")

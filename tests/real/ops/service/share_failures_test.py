@@ -23,13 +23,15 @@ WantedBy=multi-user.target
 """
 
 
-def expect_waiting(m, cause, share=SHARE):
-    eventually(m, "systemctl show -P StatusText %s | grep '%s'" % (share, cause))
-    say(m, "test ! -e /run/starts && systemctl list-jobs app.service | grep 'start *waiting'")
+def expect_local_start(m, cause):
+    """The service does not wait for its share. Status warns, and the share's log has the cause."""
+    expect_start(m, "local")
+    eventually(m, "{ %s status -w json; true; } | grep -oE 'share_(not_started|stalled|lost_track)'" % KEELFS)
+    eventually(m, "journalctl -o cat -u 'keelfs-share@*' | grep -m 1 '%s'" % cause)
 
 
 def expect_start(m, configuration):
-    eventually(m, "systemctl is-active app")
+    eventually(m, "test -e /run/starts && systemctl is-active app")
     expect_equal(say(m, "cat /run/starts && rm /run/starts"), configuration + "\n", "the files at each start")
 
 
@@ -39,7 +41,7 @@ def set_source(m, source):
 
 
 @test(limit=900, needs=("ip", "nsenter", "unshare"), soak="boots a machine")
-def a_service_waits_until_its_directory_is_shared(base):
+def a_service_starts_on_its_local_files_while_its_share_fails(base):
     rig.need_root("to boot a machine")
     m, = make_machines(base, "n1")
     install(m)
@@ -49,40 +51,37 @@ def a_service_waits_until_its_directory_is_shared(base):
     say(m, KEELFS + " init --tokens 0 >/dev/null && mkdir -p /cluster/etc/app && echo shared >/cluster/etc/app/conf")
 
     tap.note("=== DIRECTORY is another user's link")
-    say(m, "systemctl -q enable app && ! systemctl -q enable --now %s && systemctl start --no-block app" % SHARE)
-    expect_waiting(m, "is not followed")
-    say(m, "systemctl stop " + SHARE)
-    expect_start(m, "local")
-    say(m, "systemctl restart --no-block app")
-    expect_waiting(m, "is not followed")
+    say(m, "systemctl -q enable app && ! systemctl -q enable --now %s && systemctl start app" % SHARE)
+    expect_local_start(m, "is not followed")
+    say(m, "systemctl restart app")
+    expect_local_start(m, "is not followed")
     reboot(m)
-    expect_waiting(m, "is not followed")
+    expect_local_start(m, "is not followed")
     say(m, "chown -h root /etc/app")
     expect_start(m, "shared")
-    say(m, "echo changed >/cluster/etc/app/conf")
-    eventually(m, "grep changed /run/reloaded")
-
-    tap.note("=== SOURCE is a file")
-    say(m, "touch /cluster/other && cp -a /cluster/etc/app /cluster/next")
-    set_source(m, "/cluster/other")
-    reboot(m)
-    expect_waiting(m, "waits: .*/cluster/other")
-    say(m, "systemctl kill -s STOP {0} && rm /cluster/other && mv /cluster/next /cluster/other && "
-           "systemctl kill -s CONT {0}".format(SHARE))
-    expect_start(m, "changed")
+    say(m, "echo local >/cluster/etc/app/conf")
+    eventually(m, "grep local /run/reloaded")
+    say(m, KEELFS + " share app --publish")
 
     tap.note("=== SOURCE is mistyped")
     set_source(m, "/clustr/etc/app")
-    say(m, "systemctl stop app %s && systemctl start --no-block app" % SHARE)
-    expect_waiting(m, "/clustr/etc/app is not on a keelfs mount")
+    reboot(m)
+    expect_local_start(m, "/clustr/etc/app is not on a keelfs mount")
     say(m, "test ! -e /clustr")
+
+    tap.note("=== SOURCE is a file")
+    say(m, "touch /cluster/other")
+    set_source(m, "/cluster/other")
+    reboot(m)
+    expect_local_start(m, "/cluster/other\\|is missing or empty in the cluster")
+    say(m, "grep -x local /etc/app/conf && echo changed >/cluster/etc/app/conf")
     set_source(m, "/cluster/etc/app")
     say(m, "systemctl restart " + SHARE)
-    expect_start(m, "changed")
+    eventually(m, "grep -qs changed /run/starts /run/reloaded")
 
 
 @test(limit=900, needs=("ip", "nsenter", "unshare"), soak="boots a machine")
-def a_service_that_is_shared_under_an_alias_waits_too(base):
+def so_does_a_service_that_is_shared_under_an_alias(base):
     rig.need_root("to boot a machine")
     m, = make_machines(base, "n1")
     install(m)
@@ -91,14 +90,14 @@ def a_service_that_is_shared_under_an_alias_waits_too(base):
     m.put("/etc/app/conf", "local\n")
     no_inotify = "\nSystemCallFilter=~inotify_init1:EMFILE"
     say(m, KEELFS + " init --tokens 0 >/dev/null && systemctl -q enable app " + share)
-    for settings, cause in (("DIRECTORY=", "DIRECTORY is empty"), ("DIRECTORY=/etc/app/conf", "correct DIRECTORY"),
-                            ("DIRECTORY=/etc/typo", "/etc/typo does not exist"),
+    for settings, cause in (("DIRECTORY=", "DIRECTORY is empty"), ("DIRECTORY=/etc/typo", "/etc/typo is no directory"),
                             ("DIRECTORY=/etc/app" + no_inotify, "cannot watch /etc/app.*max_user_instances")):
         m.put("/etc/systemd/system/%s.service.d/override.conf" % share, "[Service]\nEnvironment=%s\n" % settings)
         say(m, "systemctl stop app %s && test ! -e /cluster/etc && systemctl daemon-reload" % share)
-        say(m, "systemctl start --no-block app")
-        expect_waiting(m, cause, share)
-    say(m, "echo shared >/cluster/etc/app/conf && sed -i /SystemCall/d /etc/systemd/system/{0}.service.d/* && "
+        say(m, "systemctl start app")
+        expect_local_start(m, cause)
+    say(m, "mkdir -p /cluster/etc/app && echo shared >/cluster/etc/app/conf")
+    say(m, "sed -i /SystemCall/d /etc/systemd/system/{0}.service.d/* && "
            "systemctl daemon-reload && systemctl restart {0}".format(share))
     expect_start(m, "shared")
 

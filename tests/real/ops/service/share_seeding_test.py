@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A share copies its local files into the cluster only once after it is enabled. The output is a transcript. It takes
+"""A share copies its local files into the cluster only once, unless it is told to. The output is a transcript. It takes
 the same variables as package_test.py."""
 
 import re
@@ -9,7 +9,7 @@ from harness.tap import test
 import package_test
 from leader_kinds_test import released
 from leader_test import NEEDS, install
-from share_failures_test import APP, SHARE, expect_start, expect_waiting
+from share_failures_test import APP, SHARE, expect_start
 from systemd_test import eventually, say
 from units_test import current_packages, make_machines
 
@@ -24,26 +24,32 @@ def confirm(m, command):
 
 
 def share(m):
-    """A single node needs no /etc/keelfs."""
+    """The machine is a single node, without `keelfs init`."""
     m.put("/etc/systemd/system/app.service", APP)
     m.put("/etc/app/conf", "local\n")
-    say(m, "systemctl -q enable --now keelfs %s app && echo tuned >/cluster/etc/app/conf" % SHARE)
+    say(m, "systemctl -q enable --now keelfs")
+    say(m, "systemctl -q enable --now %s app && echo tuned >/cluster/etc/app/conf" % SHARE)
+    eventually(m, "grep -x tuned /etc/app/conf")
 
 
 def remove_and_boot(m):
     """Returns the two commands that the share's log offers."""
-    say(m, "mv /cluster/etc/app /cluster/etc/renamed")
+    say(m, "PATH=/usr/local/bin:$PATH keelfs share app --publish && mv /cluster/etc/app /cluster/etc/renamed")
     m.close()
     m.boot()
+    expect_start(m, "tuned")
     advice = eventually(m, "journalctl -o cat _SYSTEMD_INVOCATION_ID=$(systemctl show -P InvocationID %s) | "
                         "grep 'is missing'" % SHARE)
-    expect_waiting(m, "Waiting for /cluster/etc/app")
-    say(m, "test ! -e /cluster/etc/app && test ! -e /etc/keelfs")
-    return re.findall(r"with '(.*?)'", advice)
+    say(m, "test ! -e /cluster/etc/app && grep -x tuned /etc/app/conf")
+    return re.findall(r"keelfs (?:undo|share) [^;\n]*", advice)
+
+
+def expect_shared(m):
+    eventually(m, "grep -x tuned /cluster/etc/app/conf && ! keelfs status -w json | grep share_")
 
 
 @test(limit=400, needs=NEEDS, soak="boots a machine")
-def a_share_waits_for_its_missing_directory(base):
+def a_missing_directory_returns_only_by_a_command(base):
     m, = make_machines(base, "n1")
     install(m)
     say(m, LINK)
@@ -51,25 +57,19 @@ def a_share_waits_for_its_missing_directory(base):
     say(m, "systemctl -q enable --now " + SHARE)  # as a provisioning script repeats it
     undo, _ = remove_and_boot(m)
     confirm(m, undo)
-    expect_start(m, "tuned")
+    expect_shared(m)
     for _ in range(2):
         _, copy = remove_and_boot(m)
-        say(m, copy + " && rm -r /cluster/etc/renamed")
-        expect_start(m, "local")
-    say(m, "systemctl -q disable --now %s && ! find /etc/systemd | grep -E 'seeded|share@app'" % SHARE)
-    say(m, "systemctl start {0} && systemctl -q enable {0}".format(SHARE))  # tried first, and then kept
-    eventually(m, "ls /etc/systemd/system/keelfs-seeded/*")
-    say(m, "systemctl -q reenable " + SHARE)
-    eventually(m, "ls /etc/systemd/system/keelfs-seeded/*")
-    _, copy = remove_and_boot(m)
-    say(m, copy)
-    expect_start(m, "local")
-    say(m, "rm -r /cluster/etc/app && " + copy.replace("&&", "&& sleep 3 &&"))  # the share is running this time
-    say(m, "grep -x local /cluster/etc/app/conf")
+        confirm(m, copy + " && rm -r /cluster/etc/renamed")
+        expect_shared(m)
+    say(m, "keelfs share --stop app && ! find /etc/systemd /var/lib/keelfs-share | grep -E 'ledger|share@app'")
+    say(m, "rm -r /cluster/etc/app && systemctl start {0} && systemctl -q enable {0}".format(SHARE))  # tried, and then kept
+    expect_shared(m)
+    remove_and_boot(m)
 
 
 @test(limit=400, needs=NEEDS, soak="boots machines")
-def so_does_a_share_that_an_earlier_release_has_enabled(base):
+def so_does_that_of_a_share_that_an_earlier_release_has_enabled(base):
     static, packaged = ms = make_machines(base, "static", "packaged")
     install(static, released("0.9.0"))
     package_test.install(packaged, *package_test.previous_packages(base, current_packages(), "0.9.0"))

@@ -68,6 +68,9 @@ class Machine(ServiceMachine):
     def edit(self, value):
         self.say("echo %s >/etc/app/conf" % value)
 
+    def edit_shared(self, value):
+        self.say("echo %s >/cluster/etc/app/conf" % value)
+
     def loads(self):
         """Returns the values that the daemon has loaded since the boot."""
         with contextlib.suppress(FileNotFoundError):
@@ -92,6 +95,14 @@ class Machine(ServiceMachine):
     def follow(self, fix, beginning):
         """Runs the command of a remedy that begins with these words, on a terminal, and confirms it."""
         self.say("echo y | script -qec %s /dev/null" % shlex.quote(re.search(re.escape(beginning) + "[^;]*", fix)[0]))
+
+    def put_program(self, layer, path):
+        """Copies the program of machine_disk.pack_program(), and the libraries that this machine lacks."""
+        self.put(path, pathlib.Path(layer, "keelfs").read_bytes())
+        self.must("chmod +x " + path)
+        for library in pathlib.Path(layer + machine_disk.LIBRARIES).iterdir():
+            if not pathlib.Path("/proc/%s/root%s" % (self.first, machine_disk.LIBRARIES), library.name).exists():
+                self.put(machine_disk.LIBRARIES + "/" + library.name, library.read_bytes())
 
     def reboot(self):
         self.shut_down()
@@ -168,13 +179,14 @@ def first_to_load(ms, value):
 
 
 def expect_held_back(ms, value):
-    """Returns the machine that the value has stopped, and the others."""
+    """Returns the machine that has tried the value, and the others. Its own edit leaves it stopped. A change on the
+    mount is taken back."""
     first, others = first_to_load(ms, value)
+    is_own = "only on this machine" in first.reports("share_held_back")["text"]
     for m in others:
         problem = m.reports("share_held_back")
         tap.expect("on %s " % first.name in problem["text"], problem["text"])
-    first.eventually("! systemctl is-active app")
-    tap.expect(first.problems(), "status has no warning on the stopped machine")
+    first.eventually("! systemctl is-active app" if is_own else "systemctl is-active app && ! grep -x %s /etc/app/conf" % value)
     expect_unharmed(others)
     return first, others
 
@@ -182,4 +194,4 @@ def expect_held_back(ms, value):
 def expect_unharmed(ms):
     for m in ms:
         expect_equal([value for value in m.loads() if value.startswith(("typo", "quit"))], [], "the typos on " + m.name)
-        m.must("systemctl is-active app")
+        m.must("systemctl is-active app && ! grep -E '^(typo|quit)' /etc/app/conf")

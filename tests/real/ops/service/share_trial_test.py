@@ -17,7 +17,7 @@ QUIET = 5
 GROUP = "[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\nExecReload=/bin/true\n" + ENABLED
 PART = "[Unit]\nPartOf=app.service\nBefore=app.service\n" + SERVICE + "[Install]\nWantedBy=app.service\n"
 # What `keelfs share` can change.
-STATE = """find /etc/systemd /etc/app /cluster/etc/app -type f,l -printf '%p %l %s\\n' 2>/dev/null | sort
+STATE = """find /etc/systemd /etc/dpkg /etc/app /cluster/etc/app -type f,l -printf '%p %l %s\\n' 2>/dev/null | sort
 cat /etc/systemd/system/keelfs-share@*/* 2>/dev/null; findmnt -no SOURCE /etc/app
 systemctl is-active app keelfs-share@app; true"""
 
@@ -36,31 +36,62 @@ def expect_loads(ms, before, more, what):
 # --- typos ---
 
 @test(limit=900)  # the first run downloads the machines' files
-def a_typo_stops_one_machine_and_an_undo_starts_it(_):
+def a_typo_stops_one_machine_and_a_reset_starts_it(_):
     with cluster() as ms:
         ms[1].edit("typo")
+        first, others = expect_held_back(ms, "typo")
+        expect(first is ms[1], "another machine has tried the edit")
+        others[0].refuses("keelfs undo /cluster/etc/app </dev/null", "failed on n2.*keelfs share app --reset")
+        first.follow(others[0].reports("share_held_back")["fix"], "keelfs share app --reset")
+        for m in ms:
+            m.runs("local")
+            m.is_well()
+        expect_unharmed(others)
+        expect_equal(first.must("cat /var/lib/keelfs-share/app/replaced/*/etc/app/conf"), "typo", "the saved file")
+        expect_equal(first.must("ls -A /etc/app"), "conf", "the service's directory")
+
+
+@in_the_soak
+def a_typo_on_the_mount_is_taken_back_and_an_undo_removes_it(_):
+    with cluster() as ms:
+        ms[1].edit_shared("typo")
         _, others = expect_held_back(ms, "typo")
         others[0].follow(others[0].reports("share_held_back")["fix"], "keelfs undo")
         for m in ms:
             m.runs("local")
             m.is_well()
         expect_unharmed(others)
-        expect_equal(ms[0].must("ls -A /etc/app"), "conf", "the service's directory")
+
+
+@in_the_soak
+def the_same_typo_on_all_machines_stops_one(_):
+    with cluster() as ms:
+        for m in ms:
+            m.edit("typo")
+        for m in ms:
+            m.reports("share_held_back")
+        tap.settle(TAKEOVER)
+        expect_equal(sum("typo" in m.loads() for m in ms), 1, "the machines that have loaded the typo")
+        for m in ms:
+            m.edit("good")
+        all_run(ms, "good")
+        for m in ms:
+            m.is_well()
 
 
 @in_the_soak
 def failed_corrections_and_equal_rewrites_stop_no_second_machine(_):
     with cluster() as ms:
-        ms[0].edit("typo1")
+        ms[0].edit_shared("typo1")
         first, others = expect_held_back(ms, "typo1")
         for m, value in zip((*others, first), ("typo2", "typo3", "typo4")):
-            m.edit(value)
+            m.edit_shared(value)
             expect_equal(expect_held_back(ms, value)[0].name, first.name, "the machine that tries " + value)
-        for rewrite in "echo typo4 >/etc/app/conf", "sed -i s/x/x/ /etc/app/conf", "touch /etc/app/conf":
-            others[0].say(rewrite)
+        for rewrite in "echo typo4 >", "sed -i s/x/x/ ", "touch ":
+            others[0].say(rewrite + "/cluster/etc/app/conf")
             tap.settle(TAKEOVER)
             expect_held_back(ms, "typo4")
-        others[1].edit("good")
+        others[1].edit_shared("good")
         all_run(ms, "good")
         expect_unharmed(others)
 
@@ -72,8 +103,8 @@ def a_typo_during_an_earlier_trial_stops_one_machine(_):
             for m in ms:
                 m.must(gate)
             ms[0].edit("before-" + typo)
-            _, others = first_to_load(ms, "before-" + typo)
-            others[0].edit(typo)
+            first_to_load(ms, "before-" + typo)
+            ms[0].edit(typo)
             for m in ms:
                 m.must("rm -f /run/gate")
             expect_held_back(ms, typo)
@@ -89,7 +120,7 @@ def a_daemon_that_exits_with_0_fails_its_trial(_):
         ms[0].edit("quit")
         first, others = expect_held_back(ms, "quit")
         expect_equal(first.attempt("systemctl is-active app")[1], "inactive", "the state of a daemon that has not failed")
-        ms[2].edit("good")
+        first.edit("good")
         all_run(ms, "good")
         expect_unharmed(others)
 
@@ -111,7 +142,7 @@ def reset_failed_keeps_a_service_off_and_frees_the_trial(_):
         ms[0].edit("typo")
         first, others = expect_held_back(ms, "typo")
         first.say("systemctl stop app && systemctl reset-failed app")
-        ms[0].edit("good")
+        first.edit("good")
         all_run(others, "good")
         expect_equal(first.attempt("systemctl is-active app")[1], "inactive", "the service that was turned off")
 
@@ -161,7 +192,7 @@ def another_machine_takes_over_from_a_dead_first_one(_):
     with cluster() as ms:
         for m in ms:
             m.must("touch /run/gate")
-        ms[0].edit("good")
+        ms[0].edit_shared("good")
         first, others = first_to_load(ms, "good")
         tap.settle(TAKEOVER)
         expect_equal([m.loads() for m in others], [["local"]] * 2, "the loads while the first machine lives")
@@ -218,7 +249,8 @@ def a_standby_follows_without_a_write(_):
         primary.say("echo later >/cluster/marker")
         standby.eventually("grep later /cluster/marker")
         primary.say("systemctl is-active mirror")
-        verdict = "python3 -c \"import os; d = '/etc/app'; print([os.getxattr(d, a) for a in os.listxattr(d) if 'trial' in a])\""
+        verdict = ("cd /cluster/etc/app && "
+                   "python3 -c \"import os; print([os.getxattr('.', a) for a in os.listxattr('.') if 'trial' in a])\"")
         expect("good n1 " in primary.must(verdict), "the primary has no verdict")
         expect_equal(standby.must(verdict), primary.must(verdict), "the standby's verdict")
 
@@ -230,7 +262,7 @@ def a_service_that_was_stopped_on_purpose_stays_stopped(_):
         stopped, others = first_to_load(ms, "one")  # it would also try the next change
         all_run(ms, "one")
         stopped.say("systemctl stop app")
-        stopped.edit("typo")
+        stopped.edit("typo")  # it cannot try its edit, so another machine does
         expect_held_back(others, "typo")
         stopped.edit("two")
         all_run(others, "two")
@@ -261,12 +293,12 @@ def only_the_leader_of_an_elected_service_loads_a_change(_):
 # --- what counts as a change ---
 
 @in_the_soak
-def touch_and_chmod_reload_and_viewing_does_not(_):
+def chmod_reloads_and_viewing_and_touch_do_not(_):
     with cluster() as ms:
         for command, more in (("vim -u NONE -i NONE -N -es -c 'set swapfile updatecount=1' -c 'e /etc/app/conf' -c preserve "
                                "-c '!ls -A /etc/app >/run/seen' -c q; grep swp /run/seen", 0),
                               ("vim -u NONE -i NONE -N -es -c 'set backup' -c wq /etc/app/conf", 0),
-                              ("echo local >/etc/app/conf", 0), ("touch /etc/app/conf", 1), ("chmod 600 /etc/app/conf", 1),
+                              ("echo local >/etc/app/conf", 0), ("touch /etc/app/conf", 0), ("chmod 600 /etc/app/conf", 1),
                               ("chown daemon /etc/app/conf", 1),
                               ("vim -u NONE -i NONE -N -es -c s/local/edited/ -c wq /etc/app/conf", 1)):
             before = counts(ms)
@@ -281,7 +313,7 @@ def a_service_that_rewrites_its_file_is_reloaded_until_the_printed_ignore(_):
         ms[0].edit("rewrite1")
         all_run(ms, "rewrite1")
         found = tap.wait_until(lambda: [p for m in ms if (p := m.problems().get("busy_file"))], 180, "a warning", pause=2)
-        expect("the file leases " in found[0]["text"], found[0]["text"])
+        expect("the file /etc/app/leases " in found[0]["text"], found[0]["text"])
 
         def is_quiet():
             before = counts(ms)
@@ -300,7 +332,7 @@ def a_service_that_rewrites_its_file_is_reloaded_until_the_printed_ignore(_):
 
 @in_the_soak
 def without_a_trial_a_script_may_edit_every_few_seconds(_):
-    with cluster(1, share="systemctl -q enable --now keelfs-share@app") as (m,):
+    with cluster(1, share="keelfs share app --no-trial") as (m,):
         for n in range(16):
             m.edit("edit%d" % n)
             tap.settle(3)
@@ -337,7 +369,6 @@ def a_group_that_refuses_a_typo_protects_its_parts_although_one_has_failed(_):
         m.put("/etc/systemd/system/app@.service", PART)
         m.put("/etc/systemd/system/app@old.service.d/broken.conf", "[Service]\nExecStart=\nExecStart=/bin/false\n")
         m.say("systemctl -q enable app@main app@old && systemctl start app && systemctl -q enable --now keelfs-share@app")
-        tap.settle(QUIET)  # the share's first reload tries to start the failed part
         m.eventually("systemctl is-failed app@old")
         m.put("/etc/systemd/system/app@main.service.d/old.conf", "[Unit]\nRequires=app@old.service\n")
         m.must("systemctl daemon-reload")
@@ -368,13 +399,13 @@ def a_group_restarts_a_dead_part_that_systemd_shows_as_active(_):
 # --- boots ---
 
 @in_the_soak
-def a_daemon_behind_a_group_starts_on_the_shared_files(_):
+def a_daemon_behind_a_group_starts_on_the_current_files(_):
     with cluster(2, share=None) as ms:
         for m, share in zip(ms, ("keelfs share app", "systemctl -q enable --now keelfs-share@app")):
             m.must("systemctl stop app")
             m.put("/etc/systemd/system/app.service", GROUP)
             m.put("/etc/systemd/system/app@.service", PART)
-            # The daemon would win the race against its share.
+            # The daemon starts before its share.
             m.put("/etc/systemd/system/keelfs-share@.service.d/slow.conf", "[Service]\nExecStartPre=sleep 3\n")
             m.say("systemctl -q enable app@main && systemctl start app && " + share)
         for value in "one", "two":
@@ -407,9 +438,9 @@ def the_command_can_fail_be_repeated_and_be_taken_back(_):
         expect_refusal("keelfs share app --source /tmp/app", "not on a keelfs mount")
         m.say("mkdir -p /cluster/etc/app && echo typo >/cluster/etc/app/conf")
         expect_refusal("keelfs share app", "conf.*--yes")
-        expect_refusal("keelfs share app --yes --check '! grep typo /etc/app/conf'", "the check fails")
+        expect_refusal("keelfs share app --yes --check '! grep typo /etc/app/conf'", "the check has failed")
         expect_equal(m.loads(), ["local"], "the loads")
-        expect_refusal("keelfs share app --yes", "does not run on the shared files")
+        expect_refusal("keelfs share app --yes", "held back.*the service has stopped.*Nothing was changed")
         m.runs("local")
 
         m.say("echo shared >/cluster/etc/app/conf && keelfs share app --yes --ignore '*.log'")
@@ -423,11 +454,13 @@ def the_command_can_fail_be_repeated_and_be_taken_back(_):
         expect(re.search(r"app +/etc/app +/cluster/etc/app +app.service +--check .*--ignore '\*.log'", listed), listed)
         m.edit("edited")
         m.runs("edited")
+        m.say("keelfs share app --publish")
         expect_equal(m.must("cat /run/checked"), '"/etc/app"', "the check's output")
 
         for _ in range(2):
             m.say("keelfs share --stop app")
-        expect_equal(m.must("cat /etc/app/conf /cluster/etc/app/conf && rm -r /cluster/etc/app"), "local\nedited")
+        expect_equal(m.must("cat /etc/app/conf /cluster/etc/app/conf && rm -r /cluster/etc/app"), "edited\nedited")
+        m.edit("local")
         expect_equal(m.must(STATE), local, "the machine after --stop")
 
 

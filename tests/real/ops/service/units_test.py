@@ -220,7 +220,6 @@ def watchers_and_containers_outlive_restarts_kills_and_upgrades(base):
     mounts.append(mount_id(web))
     for m in ms:
         say(m, "systemctl -q enable --now keelfs-share@nginx")
-    binds = [mount_id(m, "/etc/nginx") for m in ms]
 
     section("%d restarts" % ROUNDS)
     interrupt(ms, "systemctl restart")
@@ -240,7 +239,7 @@ def watchers_and_containers_outlive_restarts_kills_and_upgrades(base):
         m.run("touch /run/stop")
     written = [int(eventually(m, "grep . /run/written")) for m in ms]
     expect(min(written) > ROUNDS, "the writers made only %s rounds" % written)
-    for m, mount, bind in zip(ms, mounts, binds):
+    for m, mount in zip(ms, mounts):
         try:
             eventually(m, "diff -r /cluster/data /run/copy && find /run/copy -type f | wc -l", 180)
         except tap.Failure:
@@ -249,7 +248,7 @@ def watchers_and_containers_outlive_restarts_kills_and_upgrades(base):
             raise
         eventually(m, "grep -x %d /run/container.read" % written[0])
         expect("not connected" not in errors(m), "a program on %s saw ENOTCONN" % m.name)
-        expect_equal((mount_id(m), mount_id(m, "/etc/nginx")), (mount, bind), "the mounts of " + m.name)
+        expect_equal(mount_id(m), mount, "the mount of " + m.name)
 
 
 # --- stops and failures ---
@@ -372,7 +371,7 @@ def no_call_waits_for_ever_and_the_bare_mount_point_refuses_writes(base):
     is_ordinary(n1, "/full")
 
     section("leaving and purging undo the protection")
-    say(web, "systemctl -q enable --now keelfs-share@nginx && keelfs leave && ! findmnt /etc/nginx")
+    say(web, "systemctl -q enable --now keelfs-share@nginx && keelfs leave && systemctl restart nginx")
     is_ordinary(web)
     expect_equal(say(web, "find /etc/systemd /var/lib -maxdepth 3 -name 'keelfs-[gs]*'"), "", "what remains")
     say(n1, "systemctl reset-failed && systemctl start keelfs && systemctl -q enable --now keelfs-share@nginx")
@@ -443,7 +442,7 @@ def a_shared_configuration_reloads_and_boots_in_any_order(base):
         eventually(m, "curl -s localhost:8081 | grep -x linked")
 
     section("keelfs stops and starts")
-    say(n2, "systemctl stop keelfs && ! touch /etc/nginx/file", "not connected")
+    say(n2, "systemctl stop keelfs && systemctl restart nginx")
     eventually(n1, "touch /cluster/writable")
     set_page(n1, "missed")
     serves(n2, "repaired")
@@ -452,6 +451,8 @@ def a_shared_configuration_reloads_and_boots_in_any_order(base):
         serves(m, "missed")
 
     section("each machine boots alone, and n3 without its address")
+    for m in ms:  # a boot takes back the files of an unfinished trial
+        say(m, "keelfs share nginx --publish")
     for m in ms:
         shut_down(m)
     in_network(n3, "ip address flush dev eth")
@@ -465,7 +466,7 @@ def a_shared_configuration_reloads_and_boots_in_any_order(base):
     section("machines that started with an old configuration reload when the cluster returns")
     for m in (n1, n2):
         boot(m)
-    eventually(n1, "mountpoint /etc/nginx && touch /cluster/writable")
+    eventually(n1, "touch /cluster/writable")
     set_page(n1, "newer")
     in_network(web, "ip link set eth down")
     for m in (n3, web):
@@ -516,23 +517,24 @@ def sharing_and_discovery_start_and_stop_in_order(base):
         eventually(m, "for pid in $(</sys/fs/cgroup/system.slice/%s.service/cgroup.procs); do "
                       "readlink /proc/$pid/task/*/fd/*; done | grep -x /cluster" % unit_of(m))
 
-    section("shared services boot without a cycle, and stop before the mount")
+    section("shared services boot without a cycle, and need no mount")
     for m in ms:
         for name, unit in (("early", EARLY), ("late", LATE)):
             m.put("/etc/systemd/system/%s.service" % name, unit)
             m.put("/etc/%s/conf" % name, "local\n")
             say(m, "systemctl -q enable --now {0} keelfs-share@{0}".format(name))
     say(n1, "echo shared | tee /etc/early/conf /etc/late/conf")
+    for m in ms:
+        say(m, "keelfs share early --publish && keelfs share late --publish")
     for m in (web, web, n1, n1):
         reboot(m)
         booted(m)
         say(m, "! journalctl -b | grep -i 'ordering cycle'")
         expect_equal(say(m, "cat /root/at-stop /run/late && rm /root/at-stop"), "shared\n" * 2, "what the service read")
         eventually(m, "grep -x shared /run/early")
-    say(n1, "systemctl restart keelfs-share@late keelfs")
-    eventually(n1, "systemctl is-active keelfs-order@late")
-    say(n1, "systemctl -q disable --now keelfs-share@late")
-    eventually(n1, "! systemctl is-active keelfs-order@late")
+    say(n1, "timeout 50 systemctl restart keelfs-share@late keelfs late")
+    say(n1, "systemctl stop keelfs && systemctl restart late && grep -x shared /run/late && systemctl start keelfs")
+    say(n1, "systemctl -q disable --now keelfs-share@late && grep -x shared /etc/late/conf")
 
     section("a registration follows its service, and a rendered file follows the registrations")
     for n, m in enumerate(ms, 1):

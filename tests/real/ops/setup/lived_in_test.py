@@ -73,7 +73,7 @@ def remove_boot_and_undo(c):
     eventually(c.n3, "journalctl -u keelfs-share@app | grep 'is missing'")
     for m in c.all:
         eventually(m, "keelfs status | grep undo")  # only offered once the machine is up
-        undo = re.search(r"keelfs undo [\w/]+", problem(m, "share_waiting"))[0]
+        undo = re.search(r"keelfs undo [\w/]+", problem(m, "share_lost_track"))[0]
         say(m, "test ! -e /cluster/etc/app && ! grep -s packaged /run/app.loaded")
     change = re.search(r"^ *(\d+) .*, rm ", say(c.n1, "keelfs changes /cluster --limit 50"), re.M)[1]
     confirm(c.n1, undo)
@@ -100,6 +100,8 @@ def restore_in_place(c):
     for m in c.members:
         say(m, "systemctl stop keelfs")
     output = say(c.n1, "mv /var/lib/keelfs /var/lib/keelfs.old && keelfs restore /root/backup")
+    for m in c.n1, c.web:  # their files are newer than the backup's
+        say(m, re.search(r"keelfs share \w+ --reset", problem(m, "share_lost_track"))[0] + " --yes")
     # The mirror stops, because the standby has newer data than the backup.
     rejoin(c, output, without=(lived_in.mirror,))
     problem(c.standby, "standby_stopped")

@@ -97,10 +97,10 @@ def reports(m, code, pattern, severity="warning"):
 
 
 def follow(m, fix, *beginnings):
-    """Runs the fix's commands that begin with these words. `undo` asks, and so gets a terminal."""
+    """Runs the fix's commands that begin with these words. Those of keelfs may ask, and so get a terminal."""
     for beginning in beginnings:
         command = re.search(re.escape(beginning) + "[^;]*", fix)[0]
-        say(m, "echo y | script -qec %s /dev/null" % shlex.quote(command) if " undo " in command else command)
+        say(m, "echo y | script -qec %s /dev/null" % shlex.quote(command) if command.startswith("keelfs") else command)
 
 
 def break_and_repair(m, unit, fault, pattern, repair):
@@ -119,27 +119,29 @@ def a_broken_share_is_a_warning_until_its_remedy_is_run(base):
     say(m, "keelfs status", "Services:     keelfs-share@app: running")
 
     say(m, "echo typo >/etc/app/conf")
-    follow(m, reports(m, "reload_failed", "app"), "keelfs undo", "systemctl reload-or-restart")
+    follow(m, reports(m, "reload_failed", "app"), "keelfs share", "systemctl reload-or-restart")
     is_ok(m, share="running")
 
     say(m, "echo typo >/etc/app/conf")
     reboot(m)
     eventually(m, "systemctl is-failed app")
     fix = reports(m, "shared_service_failed", "app has failed")
-    follow(m, fix, "systemctl reset-failed")
+    reports(m, "share_held_back", "only on this machine")
+    follow(m, fix, "systemctl reset-failed", "keelfs share")
     is_ok(m, share="idle")
-    say(m, "echo good >/etc/app/conf")
     follow(m, fix, "systemctl restart")
     is_ok(m, share="running")
 
     for fault in "rm -r /cluster/etc/app", "mv /cluster/etc/app /cluster/etc/old", "rm -r /cluster/etc":
-        for way_out in ["keelfs undo"], ["systemctl reenable", "systemctl restart"]:
+        for way_out in "keelfs undo", "keelfs share":
             say(m, "rm -rf /cluster/etc/old; " + fault)
-            follow(m, reports(m, "share_waiting", "/cluster/etc/app"), *way_out)
-            eventually(m, "test /etc/app/conf -ef /cluster/etc/app/conf")
+            follow(m, reports(m, "share_lost_track", "/etc/app .*missing or empty in the cluster"), way_out)
+            eventually(m, "grep -x good /etc/app/conf && grep -x good /cluster/etc/app/conf")
             is_ok(m, share="running")
 
-    say(m, "echo SOURCE=/clustr >>/etc/default/keelfs && ! systemctl restart keelfs-share@app")
+    say(m, "echo SOURCE=/clustr >>/etc/default/keelfs && systemctl restart keelfs-share@app")
+    reports(m, "share_stalled", "/clustr")
+    say(m, "sed -i '$s/SOURCE=./DIRECTORY=/' /etc/default/keelfs && ! systemctl restart keelfs-share@app")
     fix = reports(m, "share_not_started", "keelfs-share@app")
     say(m, "sed -i '$d' /etc/default/keelfs")
     follow(m, fix, "systemctl restart")
@@ -233,12 +235,11 @@ def units_that_wait_or_use_another_cluster_are_no_warning(base):
     _, m = start_with_mount(base)
     say(m, "touch /sick")
     is_ok(m, register="waiting", render="waiting")
-    say(m, "systemctl stop keelfs-reload@app.path " + REGISTER)
-    for pattern in "do not reload", REGISTER:
-        follow(m, reports(m, "unit_stopped", pattern, "note"), "systemctl start")
+    say(m, "systemctl stop " + REGISTER)
+    follow(m, reports(m, "unit_stopped", REGISTER, "note"), "systemctl start")
     say(m, "! keelfs status -w json | grep unit_stopped")
     say(m, "systemctl stop keelfs-mount")
-    expect("undo" not in reports(m, "share_waiting", "app"), "an intact directory is to be undone")
+    expect("undo" not in reports(m, "share_stalled", "app"), "an intact directory is to be undone")
     say(m, "systemctl start keelfs-mount")
     say(m, "systemctl stop app " + LEADER)
     is_ok(m, register="stopped", leader="stopped")

@@ -50,9 +50,10 @@ DAEMONS = {"db@up.service": {}, "db@down.service": CRASHED, "db@off.service": IN
 # The files "state" and "details" of cmd/share/state.h.
 PUBLISHED = {
     "pair": ({"units": "db@up.service db@down.service"}, {}),
-    "rejected": ({"change": "held"}, {"machine": "n7", "cause": "the check has failed"}),
+    "rejected": ({"problems": "share_held_back"}, {"findings": "share_held_back\trejected has failed on n7\tcorrect it\n"}),
+    "private": ({"problems": "share_conflict"}, {}),  # only root can read the details
     "pending": ({"change": "waiting"}, {}),
-    "busy": ({"busy": "yes"}, {"busy": "my leases", "ignore": "*.pid"}),
+    "busy": ({"problems": "busy_file"}, {"findings": "busy_file\tthe leases of busy keep changing\tignore them\n"}),
     "quitter": ({"quitter.service": 10}, {}),
     "paused": ({"paused.service": 5}, {}),
     "named": ({"owners": "names"}, {"findings": OWNERS % "named"}),
@@ -77,7 +78,7 @@ TABLE = [
     ("register@isolated", {"StatusText": "Failing: the cluster cannot be reached: refused"}, None, "failing", "unit_failed"),
     ("register@denied", {"StatusText": "Failing: permission denied"}, None, "failing", "unit_failed"),
     ("render@unheard", {"StatusText": "Failing: --reload failed with status 1"}, None, "failing", "unit_failed"),
-    ("share@deaf", SHARING, {}, "running", None),
+    ("share@well", SHARING, {}, "running", None),
     ("share@halted", INACTIVE, CRASHED, "stopped", None),
     ("share@broken", RETRYING, {}, "failing", "share_not_started"),
     ("share@removed", {"StatusText": "Waiting for /cluster/etc/app"}, {}, "failing", "share_waiting"),
@@ -107,6 +108,7 @@ TABLE = [
     ("share@pair", SHARING, {**INACTIVE, "LoadState": "not-found"}, "failing", "shared_service_failed"),
     ("share@misnamed", SHARING, {**INACTIVE, "LoadState": "not-found"}, "idle", None),
     ("share@rejected", SHARING, {}, "failing", "share_held_back"),
+    ("share@private", SHARING, {}, "running", "share_conflict"),
     ("share@pending", SHARING, {}, "running", None),
     ("share@busy", SHARING, {}, "running", "busy_file"),
     ("share@quitter", SHARING, ENDED, "failing", "shared_service_failed"),
@@ -145,14 +147,12 @@ def each_unit_is_listed_and_only_faults_are_warnings(_):
         if service is not None:
             describe(name + ".service", service)
             describe("keelfs-reload@%s.service" % name, INACTIVE)
-            describe("keelfs-reload@%s.path" % name, {})
     for unit, properties in DAEMONS.items():
         describe(unit, properties)
     for name, (state, details) in PUBLISHED.items():
         (root / "run/keelfs-share" / name).mkdir(parents=True)
         for file, fields in ("state", {"units": name + ".service", **state}), ("details", details):
             (root / "run/keelfs-share" / name / file).write_text("".join("%s=%s\0" % field for field in fields.items()))
-    describe("keelfs-reload@deaf.path", INACTIVE)
     describe("keelfs-reload@delayed.service", {**CRASHED, "StateChangeTimestampMonotonic": 50})
     status = json.loads(m.run("status", "-w", "json", status=1))
     warnings = [p for p in status["problems"] if p["severity"] != "note"]
@@ -163,15 +163,15 @@ def each_unit_is_listed_and_only_faults_are_warnings(_):
             expect_equal(found, [code] if code else [], "the warnings for " + unit)
     expect_equal([p["code"] for p in warnings if "db@down" in p["text"]], ["shared_service_failed"] * 2, "masking and pair")
     for code, text, fix in (
-            ("share_held_back", "on n7 the check has failed; a restart or reboot would load it", "undo '/cluster/my app'"),
-            ("busy_file", "the file my leases", "keelfs share busy --ignore '*.pid' --ignore 'my leases'")):
+            ("share_held_back", "rejected has failed on n7", "correct it"), ("busy_file", "the leases", "ignore them"),
+            ("share_conflict", "private has a file in conflict", "sudo keelfs status")):
         expect(any(p["code"] == code and text in p["text"] and fix in p["fix"] for p in warnings), "%s: %s" % (code, warnings))
     expect_equal([(s["unit"], s["state"]) for s in status["services"]], sorted(("keelfs-" + row[0], row[3]) for row in TABLE))
-    expect("keelfs undo '/cluster/my app';" in m.run("status", status=1), "the fix lacks its directory")
+    expect("keelfs share crashed --reset;" in m.run("status", status=1), "the fix lacks its share")
     expect("keelfs deploy erased DIR" in json.dumps(status), "the fix of an agent without its directory")
     expect_equal(["unheard" in p["text"] for p in status["problems"] if "try-reload-or-restart" in p["fix"]], [True])
     notes = " ".join(p["text"] for p in status["problems"] if p["severity"] == "note")
-    expect_equal([name in notes for name in ("unused", "forgotten", "misspelled", "deaf")], [False, True, True, True], notes)
+    expect_equal([name in notes for name in ("unused", "forgotten", "misspelled")], [False, True, True], notes)
     for note in "has no misnamed.service", "keelfs-share@pending is waiting", "the key of numbered", "the key of upgraded":
         expect(note in notes, "%s: %s" % (note, notes))
 

@@ -1,0 +1,641 @@
+/* The stories of the simulation.
+ *
+ * SEED is the first seed, and SHARE_SEEDS their number. With SHARE_SEEDS=1, the
+ * run is traced. */
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "tests/cmd/share/simulation.h"
+#include "tests/support/test.h"
+
+static void tell_of_edits(void)
+{
+    storm(WEATHER_EDITS);
+    resolve();
+}
+
+static void tell_of_operations(void)
+{
+    storm(WEATHER_OPERATIONS);
+    resolve();
+}
+
+static void tell_of_restores(void)
+{
+    storm(WEATHER_RESTORES);
+    resolve();
+}
+
+static void tell_of_restricted_machines(void)
+{
+    const bool has_trials = pick(2) == 0;
+    each_machine(m)
+    {
+        m->right = has_trials ? CLAIM_ALLOWED : CLAIM_UNSUPPORTED;
+    }
+    pick_machine()->right = has_trials ? CLAIM_DENIED : CLAIM_UNSUPPORTED;
+    tell_of_operations();
+}
+
+static void tell_of_appends_with_faults(void)
+{
+    sim.only_appends = true;
+    storm(WEATHER_EDITS);
+    resolve();
+    require_no_doubles();
+}
+
+static void tell_of_appends(void)
+{
+    sim.only_appends = true;
+    for (size_t left = 3 + pick(20); left > 0; left--) {
+        user_edit(pick(8) == 0 ? NULL : pick_machine());
+        simulate(pick_ms(6000));
+    }
+    settle_in_agreement();
+    require_no_doubles();
+}
+
+static void tell_of_one_edit(void)
+{
+    const uint16_t line = line_new(LINE_GOOD, 0);
+    const uint64_t loads = sim.loads;
+    user_write(pick(4) == 0 ? NULL : pick_machine(), AT_D_X, 0, line);
+    simulate(10 * SECOND_NS);
+    require_everywhere(AT_D_X, line, true);
+    settle_in_agreement();
+    require(sim.loads - loads == MACHINES, "a daemon is reloaded twice");
+
+    const uint64_t actions = sim.actions;
+    each_machine(m)
+    {
+        machine_kill(m);
+    }
+    settle_in_agreement();
+    require(sim.actions == actions, "a restart of an idle share has effects");
+}
+
+static void require_one_victim(size_t line)
+{
+    const unsigned victims = sim.lines[line].victims;
+    require((victims & (victims - 1)) == 0, "several daemons load typo %zu",
+            line);
+}
+
+/* It is made on one machine, on the mount, or by a playbook on all. */
+static void tell_of_typos(void)
+{
+    sim.is_distant = pick(2) == 0;
+    for (size_t left = 3; left > 0; left--) {
+        const uint16_t typo = line_new(LINE_TYPO, 0);
+        const size_t where = pick(4), gap_ms = pick(2) == 0 ? 300 : 9000;
+        const enum path p = pick(2) == 0 ? AT_A : AT_D_X;
+        struct machine *editor = where == 0 ? NULL : pick_machine();
+        if (pick(2) == 0) {
+            user_write(pick_machine(), AT_B, 0, line_new(LINE_GOOD, 0));
+            simulate(pick_ms(7000));
+        }
+        for (size_t i = 0; i < (where < 2 ? 1 : MACHINES); i++) {
+            user_write(where < 2 ? editor : &sim.machines[i], p, 0, typo);
+            simulate(pick_ms(gap_ms));
+        }
+        if (pick(2) == 0) {
+            user_write(pick_machine(), AT_B, 0, line_new(LINE_GOOD, 0));
+        }
+        settle();
+        require_one_victim(typo);
+        const uint16_t correction = line_new(LINE_GOOD, 0);
+        for (size_t i = 0; i < (where < 2 ? 1 : MACHINES); i++) {
+            user_write(where < 2 ? editor : &sim.machines[i], p, typo,
+                       correction);
+            simulate(pick_ms(gap_ms));
+        }
+        settle_in_agreement();
+        require_one_victim(typo);
+        require_everywhere(p, correction, true);
+    }
+}
+
+/* The others find out one at a time, and run again on their earlier files. */
+static void tell_of_a_line_for_one_machine(void)
+{
+    struct machine *editor = pick_machine();
+    user_write(editor, AT_A, 0, line_new(LINE_LOCAL, editor->index));
+    for (size_t i = 0; i < 3000; i++) {
+        size_t installing = 0;
+        simulate(10 * MS_NS);
+        each_machine(m)
+        {
+            installing += m->journal_count > 0;
+        }
+        require(installing < 2, "two machines try unconfirmed files at once");
+    }
+    settle();
+    each_machine(m)
+    {
+        require(m->service == SERVICE_RUNNING, "a daemon stays down");
+    }
+    user_mend(editor);
+    settle_in_agreement();
+}
+
+/* Each task runs on all machines, and the second replaces the first's line. */
+static void tell_of_a_playbook(void)
+{
+    const uint16_t lines[] = {0, line_new(LINE_GOOD, 0),
+                              line_new(LINE_GOOD, 0)};
+    const size_t gap_ms = pick(2) == 0 ? 300 : 6000;
+    for (size_t task = 1; task < count_of(lines); task++) {
+        const size_t first = pick(MACHINES);
+        for (size_t i = 0; i < MACHINES; i++) {
+            user_write(&sim.machines[(first + i) % MACHINES], AT_A,
+                       lines[task - 1], lines[task]);
+            simulate(pick_ms(gap_ms));
+        }
+        simulate(SECOND_NS);
+    }
+    settle_in_agreement();
+    require_everywhere(AT_A, lines[1], false);
+    require_everywhere(AT_A, lines[2], true);
+    require_no_doubles();
+}
+
+static void tell_of_packages(void)
+{
+    const uint16_t line = line_new(LINE_PACKAGED, 0);
+    const struct tree before = sim.cluster.files;
+    struct machine *purged = pick_machine();
+    package_purge(purged);
+    settle();
+    package_install(purged);
+    settle_in_agreement();
+    require_same(purged, &before, "the one before the purge");
+    each_machine(m)
+    {
+        require(entry_equal(&tree_of(NULL)->at[AT_CONFFILE].entry,
+                            &before.at[AT_CONFFILE].entry),
+                "a package's change is published before all machines have it");
+        package_upgrade(m, line);
+        settle_in_agreement();
+    }
+    require(text_has(text_of(&tree_of(NULL)->at[AT_CONFFILE].entry), line),
+            "a change that all machines have is not published");
+}
+
+/* As pg_dropcluster does, without the package manager. */
+static void tell_of_a_removed_configuration(void)
+{
+    struct machine *m = pick_machine();
+    const struct tree before = sim.cluster.files;
+    const enum path first = pick(2) == 0 ? AT_ROOT : AT_A;
+    for (enum path p = PATHS; p-- > first;) {
+        if (p != AT_SECOND_ROOT) {
+            tree_put(m, p, ENTRY_MISSING);
+        }
+    }
+    machine_wake(m);
+    settle();
+    require(state_of(m) == SHARE_LOST, "a removed root is taken for an edit");
+    user_order(m, ORDER_RESET);
+    settle_in_agreement();
+    require_same(m, &before, "the one before the removal");
+}
+
+/* A script's edits leave no pause for a trial. */
+static void tell_of_restless_edits(void)
+{
+    struct machine *m = pick_machine();
+    const uint16_t first = line_new(LINE_GOOD, 0);
+    user_write(m, AT_A, 0, first);
+    for (size_t i = 0; i < 30; i++) {
+        user_write(m, AT_B, 0, line_new(LINE_GOOD, 0));
+        simulate(3 * SECOND_NS);
+    }
+    require(text_has(text_of(&tree_of(NULL)->at[AT_A].entry), first),
+            "edits that never pause are never published");
+    settle_in_agreement();
+}
+
+/* However long a typo has stood, its correction gets a whole trial. */
+static void tell_of_a_failed_correction(void)
+{
+    struct machine *m = pick_machine();
+    uint16_t last = 0;
+    for (size_t i = 0; i < 3; i++) {
+        const uint16_t typo = line_new(LINE_TYPO, 0);
+        user_write(m, AT_B, 0, line_new(LINE_GOOD, 0));
+        simulate(pick_ms(4000));
+        user_write(m, AT_A, last, typo);
+        settle();
+        require_one_victim(typo);
+        last = typo;
+    }
+    user_order(m, ORDER_PUBLISH);
+    settle();
+    user_order(m, ORDER_RESET);
+    settle_in_agreement();
+}
+
+/* The other files continue, and no event announces the end of the hold. */
+static void tell_of_a_held_file(void)
+{
+    struct machine *m = pick_machine();
+    const uint16_t line = line_new(LINE_GOOD, 0);
+    m->has_held_file = true;
+    user_write(pick_machine(), AT_A, 0, line);
+    for (size_t i = 0; i < 20; i++) {
+        user_write(m, AT_B, 0, line_new(LINE_GOOD, 0));
+        simulate(pick_ms(2000) + SECOND_NS);
+    }
+    require_everywhere(AT_A, line, true);
+    m->has_held_file = false;
+    settle_in_agreement();
+}
+
+static void tell_of_a_standby(void)
+{
+    const uint16_t line = line_new(LINE_GOOD, 0);
+    struct machine *editor = pick_machine();
+    sim.cluster.is_standby = true;
+    user_write(editor, AT_B, 0, line_new(LINE_GOOD, 0));
+    user_write(NULL, AT_A, 0, line);
+    settle();
+    require_everywhere(AT_A, line, true);
+    user_order(editor, ORDER_RESET);
+    settle_in_agreement();
+}
+
+static struct machine *await_installation(void)
+{
+    for (size_t i = 0; i < 5000; i++) {
+        simulate(MS_NS);
+        each_machine(m)
+        {
+            if (m->journal_count > 0) {
+                return m;
+            }
+        }
+    }
+    require(false, "no machine tries a change on the mount");
+    return sim.machines;
+}
+
+/* The typo is undone while the machine that has tried it is away. */
+static void tell_of_a_crash_in_a_trial(void)
+{
+    user_write(NULL, AT_A, 0, line_new(LINE_TYPO, 0));
+    struct machine *m = await_installation();
+    simulate(pick_ms(60));
+    machine_kill(m);
+    user_mend(NULL);
+    settle_in_agreement();
+}
+
+/* The received line must not come back as that machine's edit. */
+static void tell_of_a_crash_after_a_commit(void)
+{
+    const uint16_t line = line_new(LINE_GOOD, 0);
+    user_write(NULL, AT_A, 0, line);
+    struct machine *m = await_installation();
+    while (m->journal_count > 0 && sim.failure[0] == '\0') {
+        simulate(MS_NS);
+    }
+    machine_kill(m);
+    user_write(NULL, AT_A, line, line_new(LINE_GOOD, 0));
+    settle_in_agreement();
+    require_everywhere(AT_A, line, false);
+}
+
+/* The daemon passes the correction, which says nothing about the typo. */
+static void tell_of_a_quick_correction(void)
+{
+    struct machine *m = pick_machine();
+    user_write(m, AT_A, 0, line_new(LINE_TYPO, 0));
+    for (size_t i = 0; i < 1000 && m->beat_ns == NEVER; i++) {
+        simulate(MS_NS); /* until it has the claim */
+    }
+    user_mend(m);
+    settle_in_agreement();
+}
+
+/* The other files continue. */
+static void tell_of_a_slow_writer(void)
+{
+    struct machine *m = pick_machine();
+    for (size_t i = 0; i < 3; i++) {
+        user_open(m);
+    }
+    const uint16_t line = line_new(LINE_GOOD, 0);
+    user_write(pick_machine(), AT_D_X, 0, line);
+    settle();
+    require_everywhere(AT_D_X, line, true);
+    user_close(m);
+    settle_in_agreement();
+}
+
+static void tell_of_a_silent_holder(void)
+{
+    const uint16_t line = line_new(LINE_GOOD, 0);
+    user_write(&sim.machines[0], AT_A, 0, line_new(LINE_GOOD, 0));
+    simulate(pick_ms(4000) + SECOND_NS);
+    machine_connect(&sim.machines[0], false);
+    user_write(&sim.machines[1], AT_A, 0, line);
+    simulate(25 * SECOND_NS);
+    require(text_has(text_of(&sim.machines[2].running.at[AT_A].entry), line),
+            "a machine that is cut off holds the others up");
+    machine_connect(&sim.machines[0], true);
+    settle_in_agreement();
+}
+
+/* The shared file changes again before the command has replaced it. */
+static void tell_of_a_late_change(void)
+{
+    struct machine *m = pick_machine();
+    const uint16_t old = text_of(&m->files.at[AT_A].entry)->lines[0];
+    user_write(m, AT_A, old, line_new(LINE_GOOD, 0));
+    user_write(NULL, AT_A, old, line_new(LINE_GOOD, 0));
+    settle();
+    require(state_of(m) == SHARE_BLOCKED, "edits of one line do not conflict");
+    user_write(&sim.machines[(m->index + 1) % MACHINES], AT_A, 0,
+               line_new(LINE_GOOD, 0));
+    simulate(pick_ms(6000));
+    user_order(m, ORDER_PUBLISH);
+    settle();
+    resolve();
+}
+
+/* That ledger knows nothing of the purge, and no base has moved since. */
+static void tell_of_an_old_ledger(void)
+{
+    struct machine *m = pick_machine();
+    scoped_buf old = {0};
+    buf_append(&old, buf_bytes(&m->saved));
+    machine_connect(m, false);
+    simulate(SECOND_NS);
+    package_purge(m);
+    simulate(5 * SECOND_NS);
+    machine_kill(m);
+    package_install(m);
+    m->has_packaged = false;
+    m->packaged_count = 0;
+    buf_clear(&m->saved);
+    buf_append(&m->saved, buf_bytes(&old));
+    machine_connect(m, true);
+    settle();
+    require(state_of(m) == SHARE_LOST, "an old ledger makes edits appear");
+    resolve();
+}
+
+static void tell_of_old_files_in_an_outage(void)
+{
+    struct machine *m = pick_machine();
+    const struct tree old = m->files;
+    user_write(m, AT_A, 0, line_new(LINE_GOOD, 0));
+    settle_in_agreement();
+    machine_connect(m, false);
+    machine_power_off(m);
+    m->files = old;
+    simulate(5 * SECOND_NS);
+    user_write(m, AT_B, 0, line_new(LINE_GOOD, 0));
+    machine_connect(m, true);
+    settle();
+    require(state_of(m) == SHARE_LOST, "old files are taken for an edit");
+    resolve();
+}
+
+/* A playbook replaces a directory by a file, but one machine has missed that,
+ * and has a file of its own there. */
+static void tell_of_an_occupied_directory(void)
+{
+    struct machine *m = &sim.machines[0], *other = &sim.machines[1];
+    machine_connect(m, false);
+    user_write(m, AT_IGNORED, 0, line_new(LINE_PACKAGED, 0));
+    user_write(other, AT_D_X, 0, line_new(LINE_GOOD, 0));
+    simulate(2 * SECOND_NS);
+    user_write(other, AT_D, 0, line_new(LINE_GOOD, 0));
+    simulate(20 * SECOND_NS);
+    machine_connect(m, true);
+    settle();
+    resolve();
+}
+
+/* One machine removes a directory while another adds a file to it. */
+static void tell_of_a_contested_directory(void)
+{
+    user_write(NULL, AT_D_X, 0, line_new(LINE_GOOD, 0));
+    settle_in_agreement();
+    const uint16_t line = line_new(LINE_GOOD, 0);
+    const size_t first = pick(2);
+    for (size_t i = 0; i < 2; i++) {
+        if (i == first) {
+            user_remove(&sim.machines[0], AT_D);
+        } else {
+            user_write(&sim.machines[1], AT_D_Y, 0, line);
+        }
+        simulate(pick_ms(2000));
+    }
+    settle_in_agreement();
+    require_everywhere(AT_D_Y, line, true);
+}
+
+/* The only file that the backup lacks is one that a package has changed. */
+static void tell_of_a_restore_after_an_upgrade(void)
+{
+    const struct cluster old = sim.cluster;
+    const uint16_t line = line_new(LINE_PACKAGED, 0);
+    struct machine *m = pick_machine();
+    user_write(m, AT_CONFFILE, 0, line_new(LINE_GOOD, 0));
+    settle_in_agreement();
+    package_upgrade(m, line);
+    settle();
+    restore_cluster(&old);
+    settle();
+    require(state_of(m) == SHARE_LOST, "a restore is taken for an edit");
+    resolve();
+}
+
+/* --- running --- */
+
+static void begin(uint64_t seed, bool is_traced)
+{
+    static const enum path files[] = {AT_A, AT_B, AT_SECOND_ROOT};
+    memset(&sim, 0, sizeof sim);
+    prng_init(&sim.prng, seed);
+    sim.now_ns = SECOND_NS;
+    sim.cluster.id = 1;
+    for (size_t i = 0; i < 3 * count_of(files); i++) {
+        user_write(NULL, files[i / 3], 0, line_new(LINE_GOOD, 0));
+    }
+    user_write(NULL, AT_CONFFILE, 0, line_new(LINE_PACKAGED, 0));
+    for (size_t i = 0; i < MACHINES; i++) {
+        struct machine *m = &sim.machines[i];
+        machine_init(m, i);
+        each_path(p)
+        {
+            tree_put(m, p, &sim.cluster.files.at[p].entry);
+        }
+        service_start(m);
+        m->is_by_hand = false;
+    }
+    settle_in_agreement();
+    sim.is_traced = is_traced;
+}
+
+static void run(void (*tell)(void), uint64_t usual)
+{
+    const char *given = getenv("SHARE_SEEDS");
+    const uint64_t count = given != NULL ? strtoull(given, NULL, 10) : usual;
+    size_t failures = 0;
+    for (uint64_t i = 0; i < count && failures < 10; i++) {
+        begin(test_seed() + i, count == 1);
+        tell();
+        sim.is_traced = false;
+        each_machine(m)
+        {
+            machine_fini(m);
+        }
+        arena_fini(&sim.arena);
+        if (sim.failure[0] != '\0') {
+            (void)fprintf(stderr, "seed %" PRIu64 " FAILED: %s\n",
+                          test_seed() + i, sim.failure);
+            failures++;
+        }
+    }
+    EXPECT_INT(failures, 0);
+}
+
+TEST(simulation, one_edit)
+{
+    run(tell_of_one_edit, 20);
+}
+
+TEST(simulation, appends)
+{
+    run(tell_of_appends, 50);
+}
+
+TEST(simulation, playbook)
+{
+    run(tell_of_a_playbook, 50);
+}
+
+TEST(simulation, typos)
+{
+    run(tell_of_typos, 30);
+}
+
+TEST(simulation, line_for_one_machine)
+{
+    run(tell_of_a_line_for_one_machine, 10);
+}
+
+TEST(simulation, packages)
+{
+    run(tell_of_packages, 10);
+}
+
+TEST(simulation, removed_configuration)
+{
+    run(tell_of_a_removed_configuration, 10);
+}
+
+TEST(simulation, restless_edits)
+{
+    run(tell_of_restless_edits, 5);
+}
+
+TEST(simulation, failed_correction)
+{
+    run(tell_of_a_failed_correction, 20);
+}
+
+TEST(simulation, held_file)
+{
+    run(tell_of_a_held_file, 10);
+}
+
+TEST(simulation, standby)
+{
+    run(tell_of_a_standby, 5);
+}
+
+TEST(simulation, crash_in_a_trial)
+{
+    run(tell_of_a_crash_in_a_trial, 50);
+}
+
+TEST(simulation, crash_after_a_commit)
+{
+    run(tell_of_a_crash_after_a_commit, 5);
+}
+
+TEST(simulation, old_ledger)
+{
+    run(tell_of_an_old_ledger, 5);
+}
+
+TEST(simulation, old_files_in_an_outage)
+{
+    run(tell_of_old_files_in_an_outage, 5);
+}
+
+TEST(simulation, occupied_directory)
+{
+    run(tell_of_an_occupied_directory, 5);
+}
+
+TEST(simulation, contested_directory)
+{
+    run(tell_of_a_contested_directory, 5);
+}
+
+TEST(simulation, quick_correction)
+{
+    run(tell_of_a_quick_correction, 20);
+}
+
+TEST(simulation, slow_writer)
+{
+    run(tell_of_a_slow_writer, 10);
+}
+
+TEST(simulation, silent_holder)
+{
+    run(tell_of_a_silent_holder, 5);
+}
+
+TEST(simulation, late_change)
+{
+    run(tell_of_a_late_change, 10);
+}
+
+TEST(simulation, restore_after_an_upgrade)
+{
+    run(tell_of_a_restore_after_an_upgrade, 5);
+}
+
+TEST(simulation, appends_with_faults)
+{
+    run(tell_of_appends_with_faults, 50);
+}
+
+TEST(simulation, edits)
+{
+    run(tell_of_edits, 100);
+}
+
+TEST(simulation, operations)
+{
+    run(tell_of_operations, 100);
+}
+
+TEST(simulation, restores)
+{
+    run(tell_of_restores, 100);
+}
+
+TEST(simulation, restricted_machines)
+{
+    run(tell_of_restricted_machines, 50);
+}

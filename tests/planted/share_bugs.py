@@ -1,0 +1,72 @@
+"""Bugs planted in the rules of cmd/share/, for the checks of tests/cmd/share/simulation_test.c.
+
+The rows are those of bugs.py.
+"""
+
+RULES, PATH_RULES, ROUND = "cmd/share/rules.c", "cmd/share/path_rules.c", "cmd/share/round.c"
+
+SHARE_BUGS = [
+    # --- trials ---
+    ("share-typo-tried-everywhere", "a machine ignores that its edit has failed elsewhere", RULES,
+     "        has |= found > 0;", "        has |= !BUG && found > 0;"),
+    ("share-bad-verdict-ignored", "every machine loads files with a bad verdict", RULES,
+     "return can_judge && has_last_verdict(f);", "return BUG || (can_judge && has_last_verdict(f));"),
+    ("share-all-follow-at-once", "unconfirmed files go to all machines at once", RULES,
+     "takes_shared && !f->verdict.is_confirmed;", "!BUG && takes_shared && !f->verdict.is_confirmed;"),
+    ("share-corrected-typo-loaded", "a typo is loaded while its correction is being published", RULES,
+     "    if (must_follow && !follows) {", "    if (!BUG && must_follow && !follows) {"),
+    ("share-failure-told-late", "the claim ends before the others know of the failure", ROUND,
+     "        tell_failures(&r);", "        if (!BUG) { tell_failures(&r); }"),
+    ("share-failed-files-stay", "received files stay although they have failed", ROUND,
+     "    if (!w->take_back(w)) {\n        return false;\n    }\n    const enum outcome own",
+     "    if (!(BUG ? w->commit(w) : w->take_back(w))) {\n        return false;\n    }\n    const enum outcome own"),
+    ("share-untried-edit-published", "an edit during the trial does not end it", ROUND,
+     "    if (has_changed_meanwhile(r) && !r->plan->is_restless) {",
+     "    if (!BUG && has_changed_meanwhile(r) && !r->plan->is_restless) {"),
+    ("share-correction-untried", "a correction gets no trial if the typo has stood for a minute", RULES,
+     "    m->editing_ns = is_pending ? m->editing_ns : 0;",
+     "    if (BUG && m->editing_ns == 0 && d.made.has_edits) { m->editing_ns = f->now_ns; }\n"
+     "    m->editing_ns = is_pending || BUG ? m->editing_ns : 0;"),
+    ("share-reload-forgotten", "a crash during a trial leaves the daemon as it is", ROUND,
+     "    r->ledger->needs_reload = true;", "    r->ledger->needs_reload |= !BUG;"),
+    ("share-received-becomes-an-edit", "after a crash, a received line returns as an edit", ROUND,
+     "was_interrupted && !recover_bases(w)", "!BUG && was_interrupted && !recover_bases(w)"),
+    ("share-no-wake-up", "nothing wakes a machine that waits for a held file", RULES,
+     "p->state == PATH_BUSY && p->hold != HOLD_NONE", "!BUG && p->state == PATH_BUSY && p->hold != HOLD_NONE"),
+    ("share-dead-claim-stands", "the claim of a machine that is cut off is never taken over", RULES,
+     "d->memory->heard_ns + DEAD_NS", "(BUG ? d->facts->now_ns : d->memory->heard_ns) + DEAD_NS"),
+    ("share-standby-written", "a machine claims a trial on a standby", RULES,
+     "CLAIM_ALLOWED && !d->made.may_be_standby;", "CLAIM_ALLOWED && (BUG || !d->made.may_be_standby);"),
+    # --- paths ---
+    ("share-conflict-overwritten", "the shared file wins a conflict", PATH_RULES,
+     "PATH_MERGED : PATH_CONFLICT;", "PATH_MERGED : BUG ? PATH_INCOMING : PATH_CONFLICT;"),
+    ("share-open-file-published", "a file is published while it is open for writing", PATH_RULES,
+     "    return p->is_open || p->hold", "    return (!BUG && p->is_open) || p->hold"),
+    ("share-intermediate-merged", "a playbook's intermediate version is merged in", PATH_RULES,
+     "        skip_earlier_version(l, p);", "        if (!BUG) { skip_earlier_version(l, p); }"),
+    ("share-directory-removed", "a directory goes although the other side has put a file into it", PATH_RULES,
+     "        if (other->kind == ENTRY_NONE) {", "        if (!BUG && other->kind == ENTRY_NONE) {"),
+    ("share-package-published", "a package's change is published before all machines have it", PATH_RULES,
+     "have_all = versions_have(", "have_all = BUG || versions_have("),
+    ("share-occupied-for-ever", "a directory with an own file is replaced again and again", PATH_RULES,
+     "!p->is_open && !may_be_occupied", "!p->is_open && (BUG || !may_be_occupied)"),
+    ("share-merge-is-the-base", "a merge counts as published once it is installed", ROUND,
+     "is_whole ? &p->shared : &s->to", "is_whole && !BUG ? &p->shared : &s->to"),
+    ("share-merge-keeps-no-copy", "--publish keeps no copy if a merge comes between", ROUND,
+     "            p->keeps_copy = keeps_copy;", "            p->keeps_copy = keeps_copy && !BUG;"),
+    ("share-command-keeps-no-copy", "a command keeps no copy of what it replaces", RULES,
+     "entry_has_contents(loser) &&", "!BUG && entry_has_contents(loser) &&"),
+    # --- losing track ---
+    ("share-old-files-published", "an old /etc is taken for an edit", RULES,
+     "l->lost = LOST_OLD_FILES;", "l->lost = BUG ? l->lost : LOST_OLD_FILES;"),
+    ("share-old-files-in-an-outage", "an edit during an outage hides an old /etc", ROUND,
+     "        rules_note_scan(&w->ledger, &w->memory);", "        if (!BUG) { rules_note_scan(&w->ledger, &w->memory); }"),
+    ("share-old-ledger-believed", "a ledger from before a purge makes the package's files edits", RULES,
+     "l->lost = LOST_OLD_LEDGER;", "l->lost = BUG ? l->lost : LOST_OLD_LEDGER;"),
+    ("share-old-cluster-installed", "a restored cluster is taken for an edit", RULES,
+     "l->lost = LOST_OLD_CLUSTER;", "l->lost = BUG ? l->lost : LOST_OLD_CLUSTER;"),
+    ("share-old-cluster-and-a-package", "a package's change hides a restored cluster", RULES,
+     "entry_equal(&p->base, &p->shared);", "(BUG || entry_equal(&p->base, &p->shared));"),
+    ("share-empty-root-published", "the removal of a whole configuration is published", RULES,
+     "(local == 0 && !may_be_empty)", "(!BUG && local == 0 && !may_be_empty)"),
+]

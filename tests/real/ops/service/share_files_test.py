@@ -1,0 +1,348 @@
+#!/usr/bin/env python3
+"""What a running share does to the files on both sides, without systemd. A change on the mount stands for another
+machine's. The simulation in tests/cmd/share covers the orders in which changes can meet."""
+
+import contextlib
+import glob
+import os
+import re
+import shutil
+import stat
+import struct
+import subprocess
+
+from harness import rig, tap
+from harness.calls import put, read, read_or_none
+from harness.change_examples import changes
+from harness.shares import Share
+from harness.tap import expect, expect_equal, test
+
+LINES = b"1\n2\n3\n4\n5\n"
+ACL = "system.posix_acl_access"
+
+
+def fill(top, files):
+    for path, contents in files.items():
+        os.makedirs(os.path.dirname(top + "/" + path), exist_ok=True)
+        put(top + "/" + path, contents)
+
+
+def tree(top):
+    """Returns the contents of each file, and the target of each link as text."""
+    paths = [os.path.join(at, name) for at, folders, files in os.walk(top) for name in folders + files]
+    return {os.path.relpath(path, top): os.readlink(path) if os.path.islink(path) else read(path)
+            for path in paths if not stat.S_ISDIR(os.lstat(path).st_mode)}
+
+
+@contextlib.contextmanager
+def sharing(base, files, **variables):
+    """Yields the first machine's share of a directory with these files."""
+    rig.need_root("a share")
+    fill(base + "/etc/app", files)
+    with contextlib.closing(rig.Node(base=base, mounts=("a",)).serve_clients()) as node:
+        node.start()
+        with Share(base, base + "/a", base + "/a/app", base + "/etc/app", **variables) as share:
+            share.node = node
+            share.settle()
+            yield share
+
+
+@contextlib.contextmanager
+def stopped(share):
+    """The share then finds all changes at once."""
+    share.kill()
+    yield
+    share.spawn()
+
+
+def expect_sides(share, local, shared=None):
+    expect_equal(tree(share.directory), local, "the local files")
+    expect_equal(tree(share.source), local if shared is None else shared, "the shared files")
+
+
+def saved(share, name):
+    return [read(path) for path in glob.glob("%s/replaced/**/%s" % (share.records, name), recursive=True)]
+
+
+@test(limit=90)
+def an_edit_right_after_the_first_start_is_not_taken_for_a_joining_machines_file(base):
+    fill(base + "/etc/app", {"conf": b"0"})
+    with contextlib.closing(rig.Node(base=base, mounts=("a",))) as node:
+        node.start()
+        for n in b"1", b"2":  # the machine that makes the first copy, and one that joins with the same files
+            with Share(base, base + "/a", base + "/a/app", base + "/etc/app", SHOW_DELAY="0.3") as share:
+                expect(share.starts(), share.output())
+                put(share.directory + "/conf", n)
+                share.settle()
+                expect_sides(share, {"conf": n})
+
+
+# --- two editors ---
+
+@test(limit=90, needs=["diff3"])
+def edits_of_different_lines_merge(base):
+    with sharing(base, {"conf": LINES}) as share:
+        with stopped(share):
+            put(share.directory + "/conf", LINES.replace(b"1", b"here"))
+            put(share.source + "/conf", LINES.replace(b"5", b"there"))
+        share.settle()
+        expect_sides(share, {"conf": b"here\n2\n3\n4\nthere\n"})
+        expect("a merge of two edits of" in share.output(), "the merge is not logged")
+
+
+@test(limit=90, needs=["diff3"])
+def a_conflict_keeps_both_versions_until_an_order_saves_one(base):
+    with sharing(base, {"conf": b"0\n", "other": b"0\n"}) as share:
+        for order, here, there in ("reset", b"1\n", b"2\n"), ("publish", b"3\n", b"4\n"):
+            with stopped(share):
+                put(share.directory + "/conf", here)
+                fill(share.source, {"conf": there, "other": there})
+            share.settle("share_conflict")
+            expect_sides(share, {"conf": here, "other": there}, {"conf": there, "other": there})
+            expect_equal(share.order(order), [], "the problems after " + order)
+            winner, loser = (there, here) if order == "reset" else (here, there)
+            expect_sides(share, {"conf": winner, "other": there})
+            expect(loser in saved(share, "conf"), "%s has not saved what it replaced" % order)
+
+
+@test(limit=90)
+def a_file_that_is_open_for_writing_is_neither_published_nor_replaced(base):
+    with sharing(base, {"conf": LINES}) as share:
+        with open(share.directory + "/conf", "r+b", buffering=0) as writer:
+            with stopped(share):
+                writer.write(b"a")
+                put(share.source + "/conf", LINES.replace(b"5", b"there"))
+            tap.wait_until(lambda: share.field("change", "state") == "waiting", 30, "the wait for the writer")
+            expect_sides(share, {"conf": b"a\n2\n3\n4\n5\n"}, {"conf": b"1\n2\n3\n4\nthere\n"})
+            os.pwrite(writer.fileno(), b"b", 0)
+        share.reload("the end of the writer")
+        expect_sides(share, {"conf": b"b\n2\n3\n4\nthere\n"})
+
+
+# --- failures ---
+
+OLD, NEW = {"conf": b"good\n", "gone/old": b"0"}, {"conf": b"typo\n", "sub/new": b"1"}
+
+
+def replace_shared_files(share):
+    shutil.rmtree(share.source + "/gone")
+    fill(share.source, NEW)
+
+
+@test(limit=90)
+def a_failed_edit_stays_here_and_failed_shared_files_are_taken_back(base):
+    with sharing(base, OLD) as share:
+        put(share.directory + "/conf", b"typo here\n")
+        share.settle("share_held_back")
+        expect_sides(share, {**OLD, "conf": b"typo here\n"}, OLD)
+        expect_equal(share.order("reset"), [], "the problems after a reset")
+        with stopped(share):
+            replace_shared_files(share)
+        share.settle("share_held_back")
+        expect_sides(share, OLD, NEW)
+        expect_equal(share.loads(), ["typo here", "good", "typo", "good"], "the loads")
+        put(share.source + "/conf", b"corrected\n")
+        share.reload("the correction")
+        expect_sides(share, {**NEW, "conf": b"corrected\n"})
+
+
+@test(limit=90)
+def files_that_a_crash_has_left_untried_are_taken_back_without_the_mount(base):
+    with sharing(base, OLD) as share:
+        with stopped(share):
+            replace_shared_files(share)
+            put(share.place + "/gate", b"")
+        tap.wait_until(share.loads, 30, "the reload")
+        share.kill()
+        share.node.kill()
+        expect_equal(tree(share.directory), NEW, "the files after the crash")
+        for _ in range(2):
+            share.run(rig.keelfs(), "sharing", "recover", "all")
+            expect_equal(tree(base + "/etc"), {"app/" + path: OLD[path] for path in OLD}, "the files after the recovery")
+
+
+@test(limit=90)
+def a_missing_directory_is_not_an_edit(base):
+    files = {"conf": b"0\n", "other": b"1\n"}
+    with sharing(base, files) as share:
+        for lost, kept, order in (share.directory, share.source, "reset"), (share.source, share.directory, "publish"):
+            os.rename(lost, lost + ".gone")
+            share.settle("share_lost_track")
+            expect_equal((os.path.exists(lost), tree(kept)), (False, files), "the sides without " + lost)
+            expect_equal(share.order(order), [], "the problems after " + order)
+            expect_sides(share, files)
+
+
+@test(limit=90)
+def an_old_or_lost_ledger_publishes_nothing(base):
+    with sharing(base, {"conf": b"0\n"}) as share:
+        with stopped(share):
+            shutil.copytree(share.records, base + "/backup")
+            put(share.source + "/conf", b"1\n")
+        share.settle()
+        with stopped(share):  # the file now looks like an edit, and the mount as if it had not changed
+            shutil.rmtree(share.records)
+            shutil.copytree(base + "/backup", share.records)
+            put(share.source + "/conf", b"0\n")
+        share.settle("share_lost_track")
+        expect_sides(share, {"conf": b"1\n"}, {"conf": b"0\n"})
+        with stopped(share):
+            put(share.records + "/ledger", b"damaged")
+        share.settle()
+        expect_sides(share, {"conf": b"0\n"})
+        expect_equal(saved(share, "conf"), [b"1\n"], "the copies of the new join")
+
+
+# --- links, mounts and rights ---
+
+@test(limit=90)
+def no_planted_link_is_followed_or_written_through(base):
+    secrets = {"key": b"secret", "linked": b"0"}
+    fill(base + "/private", secrets)
+    with sharing(base, {"conf": b"0", "hard": b"0", "sub/key": b"0"}) as share:
+        with stopped(share):
+            shutil.rmtree(share.directory + "/sub")
+            os.symlink(base + "/private", share.directory + "/sub")
+            os.symlink(base + "/private/key", share.directory + "/soft")
+            os.unlink(share.directory + "/hard")
+            os.link(base + "/private/linked", share.directory + "/hard")
+            fill(share.source, {"hard": b"1", "sub/key": b"1", "sub/new": b"1"})
+        share.settle("share_conflict")
+        common = {"conf": b"0", "hard": b"1", "soft": base + "/private/key"}
+        expect_sides(share, {**common, "sub": base + "/private"}, {**common, "sub/key": b"1", "sub/new": b"1"})
+        expect_equal(share.order("reset"), [], "the problems after a reset")
+        expect_sides(share, {**common, "sub/key": b"1", "sub/new": b"1"})
+        expect_equal(tree(base + "/private"), secrets, "the files behind the links")
+
+
+@test(limit=90, needs=["mount"])
+def a_mount_inside_the_directory_is_left_alone(base):
+    fill(base + "/volume", {"own": b"secret"})
+    with sharing(base, {"conf": b"0", "sub/old": b"0"}) as share, contextlib.ExitStack() as stack:
+        with stopped(share):
+            subprocess.run(["mount", "--bind", base + "/volume", share.directory + "/sub"], check=True)
+            stack.callback(rig.unmount, share.directory + "/sub")
+            fill(share.source, {"conf": b"1", "sub/new": b"1"})
+        share.settle()
+        expect_sides(share, {"conf": b"1", "sub/own": b"secret"}, {"conf": b"1", "sub/old": b"0", "sub/new": b"1"})
+
+
+@test(limit=90)
+def an_acl_stays_local_and_opens_the_file_nowhere_else(base):
+    anyone = 0xffffffff  # the entries are those of `setfacl -m u:4242:r` on a file of mode 600
+    acl = struct.pack("<I" + "HHI" * 5, 2, 1, 6, anyone, 2, 4, 4242, 4, 0, anyone, 16, 4, anyone, 32, 0, anyone)
+    with sharing(base, {"conf": b"0"}) as share:
+        local, shared = share.directory + "/conf", share.source + "/conf"
+        try:
+            os.setxattr(local, ACL, acl)
+        except OSError as error:
+            raise tap.Skip("cannot set an ACL: %s" % error)
+        share.settle()
+        expect_equal([os.stat(path).st_mode & 0o7777 for path in (local, shared)], [0o640, 0o600], "the modes")
+        put(shared, b"1")
+        os.chmod(shared, 0o4600)
+        share.settle()
+        expect_equal((read(local), os.getxattr(local, ACL), os.stat(local).st_mode & 0o7777), (b"1", acl, 0o640))
+
+
+@test(limit=90)
+def a_private_file_that_another_account_gets_is_reported(base):
+    rig.need_root("a share")
+    with contextlib.closing(rig.Node(base=base, mounts=("a",))) as node:
+        node.start()
+        for top, group in (base + "/etc/app", "daemon"), (base + "/a/app", "bin"):
+            fill(top, {"key": b"secret"})
+            os.chmod(top + "/key", 0o640)
+            shutil.chown(top + "/key", group=group)
+        with Share(base, base + "/a", base + "/a/app", base + "/etc/app") as share:
+            tap.wait_until(lambda: share.problems() == ["share_owner_differs"], 30, "the warning")
+            shutil.chown(share.directory + "/key", group="daemon")
+            tap.wait_until(lambda: not share.problems(), 30, "the end of the warning")
+
+
+# --- what a share holds ---
+
+@test(limit=90)
+def a_share_holds_a_single_file_beside_a_directory(base):
+    single, copy = base + "/etc/app.conf", base + "/a/etc/app.conf"
+    fill(base + "/etc", {"app.conf": b"0", "neighbor": b"own"})
+    with sharing(base, {"conf": b"0"}, DIRECTORY2=single, SOURCE2=copy) as share:
+        for n, path in enumerate((single, copy), 1):  # as `sed -i` does
+            put(path + ".new", b"%d" % n)
+            os.rename(path + ".new", path)
+            share.reload("the replacement of " + path)
+            expect_equal((read(single), read(copy)), (b"%d" % n,) * 2)
+        expect_equal(tree(base + "/etc"), {"app/conf": b"0", "app.conf": b"2", "neighbor": b"own"})
+        expect_equal(tree(base + "/a/etc"), {"app.conf": b"2"})
+
+
+@test(limit=90)
+def a_second_machine_follows_a_single_file(base):
+    fill(base, {"one/hosts": b"first", "two/hosts": b"second"})
+    with contextlib.closing(rig.Node(base=base, mounts=("a",))) as node, contextlib.ExitStack() as stack:
+        node.start()
+        shares = []
+        for machine in "/one", "/two":
+            shares.append(stack.enter_context(Share(base, base + "/a", base + "/a/etc/hosts", base + machine + "/hosts")))
+            shares[-1].settle()
+        expect_equal((read(base + "/two/hosts"), saved(shares[1], "hosts")), (b"first", [b"second"]), "the join")
+        put(base + "/two/hosts", b"edit")
+        shares[0].reload("the other machine's edit")
+        expect_equal(tree(base + "/one"), {"hosts": b"edit"})
+
+
+@test(limit=90)
+def ignored_files_and_those_of_tools_stay_on_their_side(base):
+    own = {"host.key": b"here", "state/leases": b"here", ".git/HEAD": b"here", ".conf.swp": b"here"}
+    with sharing(base, {"conf": b"0", **own}, IGNORE="*.key state") as share:
+        expect_equal(tree(share.source), {"conf": b"0"}, "the first copy")
+        theirs = {"host.key": b"there", "state/other": b"there"}
+        fill(share.source, theirs)
+        fill(share.directory, {"new.key": b"here"})
+        share.settle()
+        expect_sides(share, {"conf": b"0", "new.key": b"here", **own}, {"conf": b"0", **theirs})
+        expect_equal(share.loads(), [], "the loads")
+
+
+# --- packages and the history ---
+
+def run_dpkg(share, script):
+    """A shell with dpkg's name runs the installed hooks around the script, in the share's directory."""
+    hooks = dict(re.findall(r"(?m)^(\w+)-invoke=(.*)", read(share.place + "/etc/dpkg/dpkg.cfg.d/keelfs-share").decode()))
+    share.run(shutil.copy("/bin/sh", share.place + "/dpkg"), "-ec", 'cd "$DIRECTORY"; sh -c "$1"; %s; sh -c "$2"; :' % script,
+              "dpkg", hooks["pre"], hooks["post"])
+
+
+@test(limit=90, needs=["md5sum"])
+def a_packages_change_stays_on_its_machine_and_an_edit_before_it_does_not(base):
+    with sharing(base, {"conf": b"0\n", "edited": b"0\n"}) as share:
+        share.settle()  # it has added its hooks
+        put(share.directory + "/conf", b"edit\n")
+        run_dpkg(share, 'echo 1 >module; echo " $PWD/module $(md5sum <module)" >"$KEELFS_ROOT/var/lib/dpkg/status"')
+        share.settle()
+        shared = {"conf": b"edit\n", "edited": b"0\n"}
+        expect_sides(share, {**shared, "module": b"1\n"}, shared)
+        run_dpkg(share, "echo 1 >edited")
+        share.settle("share_local_change")
+        expect_equal(tree(share.source), shared, "the shared files after a package has replaced an edited one")
+        expect_equal(share.order("publish"), [], "the problems after publishing")
+        expect_equal([read_or_none(share.source + name) for name in ("/edited", "/module")], [b"1\n", None])
+
+
+@test(limit=90)
+def a_publication_is_one_change_that_can_be_undone(base):
+    with sharing(base, OLD) as share:
+        since = int(read(base + "/a/.keelfs/revision"))
+        with stopped(share):
+            os.unlink(share.directory + "/gone/old")
+            fill(share.directory, {"conf": b"edit\n", "new": b"1"})
+        share.settle()
+        listed = changes(share.node.endpoint, "/app", "--since", str(since))
+        expect_equal([one["description"] for one in listed], ["changed conf; deleted gone/old; created new"], "the changes")
+        share.run(rig.keelfs(), "--endpoints", share.node.endpoint, "undo", "/app", str(listed[0]["number"]), "--yes")
+        share.settle()
+        expect_sides(share, OLD)
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, lambda options: rig.NoNode())
