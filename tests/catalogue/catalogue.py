@@ -15,7 +15,7 @@ from system_image import DEFAULT, Image
 
 
 def parse():
-    columns = "".join("columns of %s:\n%s\n" % (kind, "".join("  %-8s %s\n" % cell for cell in trials.cells.items()))
+    columns = "".join("columns of %s:\n%s\n" % (kind, "".join("  %-12s %s\n" % cell for cell in trials.cells.items()))
                       for kind, trials in scoreboard.TRIALS.items())
     parser = argparse.ArgumentParser(description=__doc__, epilog=columns + scoreboard.LEGEND,
                                      formatter_class=argparse.RawDescriptionHelpFormatter)

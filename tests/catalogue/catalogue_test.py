@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Every cell of the catalogue is right for three unlike services: nginx reloads, PostgreSQL has a unit that only groups
-others and needs a check, and Redis restarts. --entry chooses other services. Only the soak deploys and elects them."""
+others and needs a check, and Redis restarts. --entry chooses other services. Only the soak tries their later days,
+and deploys and elects them."""
 
 import pathlib
 
@@ -32,6 +33,11 @@ def expect_right_cells(kind, base):
 @tap.test(limit=900)
 def real_services_can_be_shared(base):
     expect_right_cells("share", base)
+
+
+@tap.test(limit=900, soak="boots machines, and cuts their power")
+def shared_services_survive_their_later_days(base):
+    expect_right_cells("later", base)
 
 
 @tap.test(limit=900, soak="boots machines, and waits for rollbacks")

@@ -47,6 +47,8 @@ def new_readers(fleet, before, directory="$directory"):
 class Trials:
     """A subclass has run(), and `cells`, which describes each of its columns."""
 
+    least_machines = 2
+
     def __init__(self, fleet, row):
         self.fleet, self.row = fleet, row
         self.first, self.last = fleet.machines[0], fleet.machines[-1]
@@ -106,7 +108,8 @@ def try_service(trials, service, settings, log_path):
             print("%s +%.0f s: %s" % (time.strftime("%T"), time.monotonic() - began, text), file=file, flush=True)
         try:
             with contextlib.ExitStack() as stack:
-                fleet = Fleet(stack, service, settings, log)
+                machines = max(settings.machines, trials.least_machines)
+                fleet = Fleet(stack, service, dataclasses.replace(settings, machines=machines), log)
                 fleet.form_cluster()
                 trials(fleet, row).run()
         except tap.Failure as failure:

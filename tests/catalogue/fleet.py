@@ -57,7 +57,7 @@ class Fleet:
 
     def __init__(self, stack, service, settings, log):
         self.service, self.settings, self.log = service, settings, log
-        self.machines = []
+        self.machines, self.recovery_key = [], ""
         place = private_directory(stack)
         net = stack.enter_context(contextlib.closing(wires.Wires(settings.machines)))
         self.pool = stack.enter_context(concurrent.futures.ThreadPoolExecutor(settings.machines))
@@ -80,15 +80,31 @@ class Fleet:
     def local_number(n):
         return FIRST_NUMBER if n == 1 else OTHERS_NUMBER
 
-    def form_cluster(self):
+    def form_cluster(self, members=None):
+        """With a number of members, the further machines only mount."""
         first, *others = self.machines
-        first.must("/keelfs init --tokens 0 --address " + wires.Wires.address(1))
+        address = wires.Wires.address
+        output = first.must("/keelfs init --tokens 0 --address " + address(1))
+        self.recovery_key = re.search(r"keelfs-recovery-\S+", output)[0]
         for n, m in enumerate(others, 2):
-            token = re.search(r"keelfs1-\S+", first.must("keelfs token create"))[0]
-            m.must("/keelfs join %s:2381 %s --address %s" % (wires.Wires.address(1), token, wires.Wires.address(n)))
+            kind = " --mount-only" if members and n > members else ""
+            token = re.search(r"keelfs1-\S+", first.must("keelfs token create" + kind))[0]
+            m.must("/keelfs join %s:2381 %s%s" % (address(1), token, kind or " --address " + address(n)))
         for m in self.machines:
             m.usual_warnings = set(m.warnings())
         self.log("warnings that do not count: %s" % [m.usual_warnings for m in self.machines])
+
+    def share(self):
+        """Shares the service, beginning on the first machine."""
+        first, *others = self.machines
+        first.must(self.settings.share)
+        list(self.pool.map(lambda m: m.must(self.settings.share), others))
+
+    def put_debs(self, *packages):
+        """Gives each machine the files of these packages, as /debs/NAME.deb."""
+        for path in self.settings.image.debs(self.service, *packages):
+            for m in self.machines:
+                m.put("/debs/%s.deb" % path.name.split("_")[0], path.read_bytes())
 
     def close(self, m):
         try:

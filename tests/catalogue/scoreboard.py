@@ -8,9 +8,10 @@ import sys
 import cells
 from deploy_trials import Deploying
 from election_trials import Electing
+from later_trials import LaterDays
 from share_trials import Sharing
 
-TRIALS = {"share": Sharing, "deploy": Deploying, "elect": Electing}
+TRIALS = {"share": Sharing, "later": LaterDays, "deploy": Deploying, "elect": Electing}
 LEGEND = """`!`: status was silent on a machine whose daemon was down or stale, or about a leak. `?`: it warned without a reason.
 `(no)`: the daemon swallows the typo, and has no check. `-`: not reached.
 `edit s`: the seconds until an edit had reached all daemons, at most. `s`: the seconds of the whole row."""

@@ -21,9 +21,13 @@ class Image:
         """The machines after the second are copies of it."""
         return self.path / "layers" / service.title / ("n%d" % min(number, 2))
 
+    def debs(self, service, *packages):
+        """Returns the files of those of the packages that the service's installation has added to the base."""
+        return [path for name in packages for path in (self.layer(service, 1).parent / "debs").glob(name + "_*.deb")]
+
     def has(self, service):
         layer = self.layer(service, 1)
-        return (layer.parent / "done").exists() and all(
+        return (layer.parent / "done").exists() and (layer.parent / "debs").exists() and all(
             (layer / "var/lib/dpkg/info" / (package + ".list")).exists() for package in service.packages.split())
 
     def provide(self, services):
