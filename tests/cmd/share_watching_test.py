@@ -10,6 +10,8 @@ from harness.calls import put, read, read_or_none, revision
 from harness.shares import Share
 from harness.tap import expect, expect_equal, test
 
+TRACE = "/traces/share"  # beside the shared directory, each line would be an event
+
 
 @contextlib.contextmanager
 def mounted(base):
@@ -27,11 +29,12 @@ def fill(top, *paths):
 
 def traced(base):
     """With -y, each line has the whole path."""
-    return ["strace", "-f", "-y", "-o", base + "/trace", "-e", "trace=%file,%process"]
+    os.mkdir(os.path.dirname(base + TRACE))
+    return ["strace", "-f", "-y", "-o", base + TRACE, "-e", "trace=%file,%process"]
 
 
 def calls_since(base, start, pattern):
-    return [line for line in read(base + "/trace")[start:].decode().splitlines() if re.search(pattern, line)]
+    return [line for line in read(base + TRACE)[start:].decode().splitlines() if re.search(pattern, line)]
 
 
 @test(limit=90, needs=["strace"])
@@ -42,7 +45,7 @@ def an_edit_makes_the_share_look_at_no_other_shared_file(base):
         with Share(base, root, root + "/app", base + "/etc", traced(base)) as share:
             share.settle()
             share.settle()  # the first check of the owners is over
-            start, looks = len(read(base + "/trace")), re.escape(root) + "/app.*neighbor"
+            start, looks = len(read(base + TRACE)), re.escape(root) + "/app.*neighbor"
             expect(calls_since(base, 0, looks), "the trace shows no look")
             for n, (top, path) in enumerate(((t, p) for t in (share.source, share.directory) for p in ("conf", "sub/conf")), 1):
                 put(top + "/" + path, b"%d" % n)
@@ -72,7 +75,7 @@ def an_idle_share_does_nothing_and_its_restart_reads_no_shared_file(base):
 
             def is_idle():
                 """Reading the counter causes requests too."""
-                start = len(read(base + "/trace"))
+                start = len(read(base + TRACE))
                 counts = [cached.figures(root)["requests_total"] for _ in range(3)]
                 tap.settle(2.5)  # longer than any of its polls
                 more = cached.figures(root)["requests_total"] - counts[2]
@@ -132,22 +135,32 @@ def an_edit_through_a_new_hard_link_on_the_mount_changes_both_names(base):
     edit_through_a_hard_link(base, "source")
 
 
-@test(limit=90)
-def both_sides_are_watched_again_after_the_replacement_of_their_parent(base):
+def replace_the_parent(base, side, quiet_s):
     """The watches stay with the old directories, as they do with a detached mount, and get no event."""
     with mounted(base) as root:
         fill(root, "top/app/sub/conf")
         os.mkdir(base + "/top")
         with Share(base, root, root + "/top/app", base + "/top/app") as share:
             share.settle()
-            for n, side in enumerate((root, base)):
-                fill(side, "next/app/sub/conf", "next/app/new%d" % n)
-                os.rename(side + "/top", side + "/old")
-                os.rename(side + "/next", side + "/top")
-                share.reload("the replacement of %s/top" % side)
-                put(side + "/top/app/sub/conf", b"edit")
-                share.reload("an edit")
-                expect_equal((share.read("sub/conf"), read(share.source + "/sub/conf")), (b"edit",) * 2)
+            top = os.path.dirname(getattr(share, side))
+            fill(top + ".next", "app/sub/conf", "app/new")
+            tap.settle(quiet_s)
+            os.rename(top, top + ".old")
+            os.rename(top + ".next", top)
+            share.reload("the replacement of " + top)
+            put(top + "/app/sub/conf", b"edit")
+            share.reload("an edit")
+            expect_equal((share.read("sub/conf"), read(share.source + "/sub/conf")), (b"edit",) * 2)
+
+
+@test(limit=90)
+def the_source_is_watched_again_after_the_replacement_of_its_parent(base):
+    replace_the_parent(base, "source", 0)
+
+
+@test(limit=90, soak="waits until the share is idle")
+def the_directory_is_watched_again_after_the_replacement_of_its_parent(base):
+    replace_the_parent(base, "directory", 13)
 
 
 @test(limit=90, soak="waits for a trial")
