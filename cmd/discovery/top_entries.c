@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "cmd/ctl/message.h"
 #include "lib/kv/attr_record.h"
 #include "lib/kv/author.h"
 #include "lib/kv/prefix.h"
@@ -123,6 +124,11 @@ static enum status try_to_open(struct service *c, struct bytes directory,
                                      .success = &put,
                                      .success_count = 1};
     st = service_write(c, spec, &arena, &r, reterr);
+    if (st == ST_OK && r.succeeded) {
+        ctl_note("all users of a mount can now read the keys below %.*s, so "
+                 "keep secrets elsewhere",
+                 (int)directory.size, (const char *)directory.data);
+    }
     return st == ST_OK && !r.succeeded ? ST_BUSY : st;
 }
 

@@ -50,8 +50,9 @@ class Site:
         self.stack.enter_context(contextlib.closing(mount)).start()
         return mount.root
 
-    def register(self, key):
-        process = subprocess.Popen(self.command("register", key, "value", "--ttl=600"), stderr=subprocess.PIPE, text=True)
+    def register(self, key, login=None):
+        command = self.command("register", key, "value", "--ttl=600", login=login)
+        process = subprocess.Popen(command, stderr=subprocess.PIPE, text=True)
         self.stack.callback(process.communicate)
         self.stack.callback(process.kill)
         said = ""
@@ -172,6 +173,11 @@ def registrations_are_readable_but_open_no_other_key(base):
         expect(may_read(s.mount("web", ",prefix=/services/web/") + "/n1"), "it is private on a mount of its directory")
         expect("/mixed/ also has other keys" in s.register("/mixed/n1"), "no warning")
         expect(not may_read(s.root + "/mixed/password"), "a registration has opened a password")
+        expect("can now read the keys below /new/" in s.register("/new/n1"), "it opens a directory in silence")
+        for words in ("role add web", "role grant-permission web readwrite /own/web/ --prefix", "user add web:x",
+                      "user grant-role web web"):
+            s.run(*words.split())
+        expect("cannot open /own/" in s.register("/own/web/n1", ("--user", "web:x")), "it stays closed in silence")
 
 
 @test(limit=90)
