@@ -22,7 +22,8 @@
 #define CLOCK_TRUST_NS (60 * SECOND_NS) /* an older ctime may be wrong */
 #define ATTEMPTS_MAX   5
 #define EVENTS                                                                 \
-    (IN_CLOSE_WRITE | IN_CREATE | IN_DELETE | IN_MODIFY | IN_MOVE | IN_ATTRIB)
+    (IN_CLOSE_WRITE | IN_CREATE | IN_DELETE | IN_MODIFY | IN_MOVE |            \
+     IN_ATTRIB | IN_MOVE_SELF)
 
 /* --- watching --- */
 
@@ -64,7 +65,8 @@ static bool matters(const struct local_scan *s, const struct inotify_event *e)
             is_its && e->len > 0 && strcmp(s->outer[i].name, e->name) == 0;
     }
     if (is_outer || e->len == 0) {
-        return is_outer ? is_named : (e->mask & IN_IGNORED) == 0;
+        const bool has_moved = (e->mask & IN_MOVE_SELF) != 0;
+        return is_outer ? is_named || has_moved : (e->mask & IN_IGNORED) == 0;
     }
     buf_printf(&key, "A//%s", e->name); /* it matches only by its last name */
     return !name_is_scratch(e->name) &&
