@@ -335,6 +335,18 @@ static void find_users(const struct share_settings *s, struct buf *ret)
     }
 }
 
+/* systemd keeps them until a boot, although nothing wants them any more. */
+static void stop_bound_units(const char *name)
+{
+    scoped_buf units = {0};
+    buf_printf(&units, "keelfs-order@%s.service%c", name, 0);
+    buf_printf(&units, "keelfs-reload@%s.path%c", name, 0);
+    (void)systemctl_run(
+        &(struct systemctl){.words = SYSTEMCTL_WORDS("stop", "--no-block"),
+                            .units = &units,
+                            .is_silent = true});
+}
+
 enum status conversion_run(const struct share_settings *s, bool is_loaded,
                            struct fault *reterr)
 {
@@ -357,6 +369,7 @@ enum status conversion_run(const struct share_settings *s, bool is_loaded,
     }
     (void)rmdir(SEEDED);
     conversion_unorder(s->name);
+    stop_bound_units(s->name);
     ctl_note("%s now has local files, and is no longer a bind mount",
              s->roots[0].local);
     if (users.size > 0) { /* they are ordered after this unit */
