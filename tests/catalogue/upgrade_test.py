@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """A cluster of the previous release with real services is upgraded, taken back, upgraded again and taken back again,
-while every machine writes. The steps are those of UPGRADE.md for the static program. The output is a transcript."""
+while every machine writes. Each upgrade converts two bound shares. The steps are those of UPGRADE.md for the static
+program. The output is a transcript."""
 
 import concurrent.futures
 import contextlib
@@ -22,7 +23,7 @@ from system_image import Image
 
 SERVICES = dataclasses.replace(entry.read("nginx"), title="several", packages="nginx redis-server haproxy")
 PATIENCE = 60
-LIMIT = 900
+LIMIT = 1500
 AVAILABLE = " --mount-options consistency=available"
 CACHED = " --mount-options cache_dir=/var/cache/keelfs"
 FRONTEND = """frontend test
@@ -33,9 +34,16 @@ FRONTEND = """frontend test
 AGENT = """keelfs agent add haproxy --directory /etc/haproxy --install files --check 'haproxy -c -f /etc/haproxy/haproxy.cfg' \
 --reload 'systemctl reload-or-restart haproxy' --health 'curl -fsS -o /dev/null localhost:8081' --grace 3s"""
 REGISTRATION = "KEY=/services/web/{0}\nVALUE={0}:80\nHEALTH=curl -fs http://localhost/\nFALL=3\n"
-RENDERING = "PREFIX=/services/web/\nTO=/var/lib/pool\nEACH={name} {value}\nRELOAD=systemctl reload-or-restart haproxy\n"
+RENDERING = "PREFIX=/services/web/\nTO=/var/lib/pool\nEACH={name} {value}\nRELOAD=systemctl try-reload-or-restart haproxy\n"
 ELECTION = "keelfs-leader@redis-server"
-BACK = "systemctl try-restart keelfs-{agent,guard,leader,register,render,share}@'*'"
+BACK = """rm -f /etc/dpkg/dpkg.cfg.d/keelfs-share
+systemctl try-restart keelfs-{agent,guard,leader,register,render,share}@'*'"""
+SHARES = "nginx", "redis"
+IS_CONVERTED = """! findmnt /etc/nginx && ! findmnt /etc/redis && ! compgen -G '/etc/systemd/system.attached/*/keelfs-share@*' &&
+test ! -e /etc/systemd/system/keelfs-seeded &&
+[[ -z $(systemctl -q list-units --state=active 'keelfs-order@*' 'keelfs-reload@*.path') ]]"""
+IS_IDLE = "! keelfs status | grep 'tries a change'"
+NGINX_PID = "systemctl show -P MainPID nginx"
 OUTDATED = "for p in /proc/[0-9]*; do [[ $(readlink $p/exe) != *'keelfs (deleted)' ]] || cat $p/cgroup; done"
 options = None
 
@@ -98,7 +106,7 @@ class Site:
         *self.all, self.spare = fleet.machines
         *self.members, self.web = self.n1, self.n2, self.n3, _ = self.all
         self.number, self.words, self.faults = OTHERS_NUMBER, 0, set()
-        self.has_redis_share, self.clients = False, 100
+        self.clients = 100
         stack.push(self.explain)
         current = pathlib.Path(machine_disk.pack_program(rig.keelfs(), base + "/program"))
         for n, m in enumerate(fleet.machines, 1):
@@ -143,18 +151,18 @@ class Site:
         say(n1, "echo first >/cluster/diary && cat /cluster/.keelfs/revision >/cluster/first && echo second >/cluster/diary")
 
     def furnish(self, m):
-        m.put("/etc/keelfs/leader/redis-server.env", "HEALTH=redis-cli -e ping\n")
         m.put("/etc/keelfs/register/nginx.env", REGISTRATION.format(m.name))
         m.put("/etc/keelfs/render/web.env", RENDERING)
         m.must("ln -s /usr/local/bin/keelfs /usr/bin/")  # for the writers' checks
         m.must("cp -a /etc/haproxy /root/draft; cp /etc/haproxy/haproxy.cfg /root; echo >/var/lib/pool")
-        say(m, "rm -f /etc/systemd/system/*.target.wants/redis-server.service && systemctl -q enable --now "
-               "keelfs-share@nginx %s keelfs-register@nginx keelfs-render@web" % ELECTION)
-        say(m, AGENT)
+        say(m, "keelfs share nginx --check 'nginx -t' --yes && keelfs share redis --yes")
+        say(m, "keelfs enable election redis-server --health 'redis-cli -e ping'")
+        say(m, "systemctl -q enable --now keelfs-register@nginx keelfs-render@web")
+        say(m, AGENT + " --units haproxy --interval 3s")
         machine_writers.start_writers(m)
 
     def observe(self):
-        """At no moment may Redis run twice, or an nginx be down or run on its local files."""
+        """At no moment may Redis run twice, or an nginx be down or run on its files from before sharing."""
         while not self.ended.wait(0.2):
             if sum(map(has_redis, self.all)) > 1:
                 self.faults.add("Redis ran twice")
@@ -184,6 +192,16 @@ class Site:
         say(other, "keelfs undo /cluster/etc/nginx %s --yes" % change)
         self.expect_nginx(before)
 
+    def typos(self, new, old):
+        """A typo on either release stays off the other's daemons, and off the disks of the newer one."""
+        for m, other in (new, old), (old, new):
+            say(m, "spoil")
+            until("the warning on " + m.name, lambda: "share_held_back" in m.warnings())
+            eventually(other, "nginx -t")
+            say(m, "mend")
+            self.edit(m)
+            self.expect_no_warning()
+
     def leader(self):
         until("the machines with Redis", lambda: sum(map(has_redis, self.all)), 1)
         m, = filter(has_redis, self.all)
@@ -194,10 +212,11 @@ class Site:
         return [m.attempt("redis-cli config get maxclients | tail -1")[1] for m in filter(has_redis, self.all)]
 
     def election(self, m, _):
-        if self.has_redis_share:
-            self.clients += 1
-            say(m, "echo maxclients %d >>/etc/redis/redis.conf" % self.clients)
-            until("the setting of Redis", self.redis_clients, [str(self.clients)])
+        self.clients += 1
+        say(m, "echo maxclients %d >>/etc/redis/redis.conf" % self.clients)
+        until("the setting of Redis", self.redis_clients, [str(self.clients)])
+        for each in self.all:
+            eventually(each, "grep -x 'maxclients %d' /etc/redis/redis.conf && %s" % (self.clients, IS_IDLE))
         first = self.leader()
         say(first, "systemctl restart " + ELECTION)
         expect(self.leader() is not first, "Redis stayed on " + first.name)
@@ -283,7 +302,12 @@ class Site:
     def install(self, m, which):
         """Returns the units that the command names for a restart, apart from the member or mount."""
         machine_writers.await_writes(self)
+        pid = m.must(NGINX_PID)
         output = say(m, "/root/%s/keelfs install" % which)
+        if which == "new":
+            eventually(m, IS_CONVERTED)
+            say(m, "diff -r --no-dereference /cluster/etc/nginx /etc/nginx && test -s /etc/redis/redis.conf")
+            expect_equal(m.must(NGINX_PID), pid, "the process of nginx after the conversion")
         say(m, "systemctl restart " + ("keelfs" if m in self.members else "keelfs-mount"))
         eventually(m, "keelfs status")
         return re.findall(r"systemctl restart (keelfs-\w+@\S+)", output)
@@ -295,8 +319,7 @@ class Site:
         """No process may be left from the other release."""
         for m in self.all:
             until("the outdated processes on " + m.name, lambda: m.must(OUTDATED), "")
-            if not is_old(m):  # the previous release's share is a script
-                say(m, "! keelfs install | grep restart")
+            say(m, "! keelfs install | grep restart")
         version = self.n1.must("keelfs version").split()[2]
         eventually(self.n1, "[[ $(keelfs status | grep -cE ' up +%s ') == 4 ]]" % version)
 
@@ -308,9 +331,8 @@ def upgrade_each_machine_whole(s):
         s.restart_units(m, s.install(m, "new"))
         if m is s.n2:
             s.check("two members are new", (s.n2, s.n3), (s.web, s.n1))
+            s.typos(s.n2, s.n3)
     s.expect_programs()
-    for m in s.all:  # the changelog's step
-        say(m, "keelfs share nginx")
 
 
 def upgrade_the_units_last(s):
@@ -319,37 +341,37 @@ def upgrade_the_units_last(s):
     s.check("the members are new, and their other units are old", (s.n3, s.web))
     units[s.web] = s.install(s.web, "new")
     for m in sorted(s.all, key=has_redis):
-        s.restart_units(m, [unit for unit in units[m] if "share" not in unit])
-        say(m, "keelfs share nginx")  # the changelog offers this in place of a restart
+        s.restart_units(m, units[m])
     s.expect_programs()
 
 
 def go_back(s):
     s.stage("go back")
     for m in s.all:
-        for name in ["nginx"] + ["redis"] * s.has_redis_share:
-            say(m, "keelfs share %s --owners numbers --yes" % name)
-        say(m, r"sed -i '/^\(units\|interval\):/d' /etc/keelfs/agent/*.yaml")
-        say(m, 'sed -i "s/[$]HOSTNAME/$HOSTNAME/" /etc/keelfs/register/*.env')
+        for name in SHARES:
+            say(m, "keelfs share %s --publish" % name)
     for m in s.all:
         s.install(m, "old")
         say(m, BACK)
-        if m is s.n2 and s.has_redis_share:
-            s.check("two members are old, and the others still try each change", (s.web, s.n1))
+        eventually(m, "findmnt /etc/nginx && findmnt /etc/redis")
+        if m is s.n2:
+            s.check("two members are old", (s.web, s.n1))
     s.expect_programs()
 
 
 def use_new_commands(s):
     s.stage("the new commands")
     for m in s.all:
-        say(m, "keelfs share nginx --check 'nginx -t' && keelfs share redis --yes")
-        say(m, "keelfs enable election redis-server --health 'redis-cli -e ping'")
-        say(m, "keelfs enable registration nginx '/services/web/$HOSTNAME' '$HOSTNAME:80'")
-        say(m, "keelfs enable rendering web /services/web/ --reload 'systemctl try-reload-or-restart haproxy'")
-        say(m, AGENT + " --units haproxy --interval 3s")
-    s.has_redis_share = True
-    expect(re.search(r"/leaders/redis-server.*\b%s\b" % s.leader().name, say(s.n2, "keelfs locks")), "locks omits the leader")
+        say(m, "keelfs share nginx --directory /etc/default/nginx --yes")
+    say(s.n2, "echo '# shared' >>/etc/default/nginx && keelfs share nginx --publish")
+    for m in s.all:
+        eventually(m, "grep -x '# shared' /etc/default/nginx")
     eventually(s.n3, "keelfs status --everywhere")
+
+
+def drop_second_path(s):
+    for m in s.all:
+        say(m, "keelfs share --stop nginx --directory /etc/default/nginx")
 
 
 def reboot(s):
@@ -377,6 +399,7 @@ def real_services_survive_upgrades_and_going_back(base):
         upgrade_the_units_last(s)
         use_new_commands(s)
         s.check("upgraded again", (s.web, s.n1))
+        drop_second_path(s)
         go_back(s)
         s.check("taken back after the new commands", (s.n2, s.web))
         reboot(s)
