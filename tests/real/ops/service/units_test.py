@@ -386,17 +386,11 @@ def follow(steps, ms, tokens):
     for step in steps:
         m, = (m for m in ms if m.name == step.where)
         command = operations_test.TOKEN.sub(lambda _: tokens.pop(0), step.command).replace("10.0.0.", "10.77.0.")
-
-        def prints_what_the_page_shows():
-            printed = m.run(command, any_status=command.startswith("curl"), say=True)
-            tokens.extend(dict.fromkeys(operations_test.TOKEN.findall(printed)))
-            lines = printed.replace("10.77.0.", "10.0.0.").splitlines()
-            return step.hidden or operations_test.is_so(step.printed, lines)
-
-        if command.startswith("curl"):
-            tap.wait_until(prints_what_the_page_shows, 30, command, pause=0.5)
-        else:
-            expect(prints_what_the_page_shows(), "'%s' printed something else than %s" % (command, step.printed))
+        printed = m.run(command, say=True)
+        tokens.extend(dict.fromkeys(operations_test.TOKEN.findall(printed)))
+        lines = printed.replace("10.77.0.", "10.0.0.").splitlines()
+        expect(step.hidden or operations_test.is_so(step.printed, lines),
+               "'%s' printed something else than %s" % (command, step.printed))
 
 
 def in_network(m, command):
@@ -410,8 +404,11 @@ def a_shared_configuration_reloads_and_boots_in_any_order(base):
     n1, n2, n3, web = ms = make_machines(base, "n1", "n2", "n3", "web")
     for m in ms:
         install(m, packages)
-    steps = operations_test.steps_between(pathlib.Path(TOP, "docs/guides/SERVICES.md").read_text(), stop="Recipes")
-    follow(steps[:-2], ms, [])
+    steps = operations_test.steps_between(pathlib.Path(TOP, "docs/guides/SERVICES.md").read_text(), stop="Change it")
+    follow([step for step in steps if "--directory" not in step.command], ms, [])  # web can have only /etc/nginx
+    set_page(n2, "hello")
+    for m in n1, n2, n3:
+        serves(m, "hello")
 
     section("a mount-only machine with its own prefix")
     say(web, invitation(n1, " --mount-only --prefix /etc/nginx/") + " --mount-options cache_dir=/var/cache/keelfs")
@@ -476,7 +473,8 @@ def a_shared_configuration_reloads_and_boots_in_any_order(base):
     in_network(web, "ip link set eth up")
     for m in ms:
         serves(m, "newer")
-    follow(steps[-2:], ms, [])
+    say(n3, "keelfs share --stop nginx && systemctl restart nginx")
+    serves(n3, "newer")
 
 
 # It has to start before keelfs.
