@@ -82,6 +82,11 @@ int64_t node_clock_error_s(const struct node *n)
     return cluster_clock_error_s(n->clock);
 }
 
+bool node_peer_is_outdated(struct node *n, uint64_t member)
+{
+    return n->peers != NULL && peers_is_outdated(n->peers, member);
+}
+
 /* --- the loop's part --- */
 
 static bool turn(void *arg)

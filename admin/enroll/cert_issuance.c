@@ -4,10 +4,11 @@
 #include <stdlib.h>
 
 #include "admin/enroll/agent.h"
+#include "admin/status/outdated.h"
+#include "admin/status/pulse.h"
+#include "lib/base/hmap.h"
 #include "lib/base/text.h"
 #include "lib/net/peer/peer_address.h"
-
-#define OLDEST_MOUNT "0.11.0"
 
 /* --- issuing certificates --- */
 
@@ -103,14 +104,27 @@ static enum status store_generation(struct agent *a, const char *id,
 }
 
 /* ST_EXISTS is the one refusal at which the mount of an old release stops. */
-static enum status check_release(struct operation *op)
+static enum status check_release(struct agent *a, struct operation *op)
 {
-    if (strverscmp(fields_get(&op->request, "version"), OLDEST_MOUNT) >= 0) {
+    const char *id = fields_get(&op->request, "id");
+    const char *sent = fields_get(&op->request, "version");
+    if (!release_is_outdated(sent)) {
         return ST_OK;
+    }
+    if (log_limit_allows(&a->outdated_mounts, hash_bytes(bytes_of(id), 0),
+                         LOG_LIMIT_HOURLY, op->received_ns)) {
+        char version[PULSE_VERSION_SIZE];
+        pulse_copy_version(bytes_of(sent), version);
+        log_warn("refused the mount of machine '%s' (%s), whose keelfs (%s) is "
+                 "older than " OLDEST_RELEASE ": install the members' release "
+                 "there, and start the mount again",
+                 fields_get(&op->machine, "name"), id,
+                 version[0] != '\0' ? version : "unknown version");
     }
     return fault_set(&op->why, ST_EXISTS,
                      "the cluster refuses this machine, which runs a release "
-                     "of keelfs before " OLDEST_MOUNT ": install the members' "
+                     "of keelfs before " OLDEST_RELEASE
+                     ": install the members' "
                      "release here, and start the mount again");
 }
 
@@ -123,7 +137,7 @@ enum status operation_renew(struct agent *a, struct operation *op)
             "a cluster member cannot request a new certificate from another "
             "member: each member renews its own certificate automatically");
     }
-    enum status st = check_release(op);
+    enum status st = check_release(a, op);
     if (st == ST_OK) {
         st = clone_check_caller(a, op);
     }

@@ -48,6 +48,7 @@ struct machine_row {
     enum tls_cause tls_cause; /* of that failure */
     bool has_responded;       /* if only with an error */
     bool is_new;              /* the member has not published its name yet */
+    bool seems_outdated;      /* by the way that it refuses another member */
     const char *services;     /* see service_report.h */
     const char *peer_address; /* "" if unknown */
     /* The responding members that have no connection to it, or "". */

@@ -14,7 +14,7 @@ import struct
 import subprocess
 import time
 
-from harness import calls, cluster, etcdctl, h2, release, rig, tap
+from harness import calls, cluster, etcdctl, h2, joined, release, rig, tap
 from harness.handover import hand_over
 from harness.ports import free_ports
 from harness.tap import expect, expect_equal, test
@@ -23,7 +23,7 @@ NEEDS = ("etcdctl", "flock")
 IN_PLACE = re.compile(r"(the state of entry|the Raft snapshot at index) \d+ is in place")  # released, current
 NEW = None  # as a member's binary: rig.keelfs()
 WRITES = 10  # of each writer, before and after an event
-ADVICE = "stop all members, and start them with the new release"
+ADVICE = "upgrade that member; if most members are that old, stop and upgrade all machines"
 
 
 class Writer:
@@ -413,6 +413,47 @@ def a_member_of_an_older_release_is_refused_with_advice(base):
         c.expect_same()
         c.expect_kept()
         c.stop()
+
+
+def expect_outdated(asked: joined.Machine, old: list, version: str, fix: str) -> None:
+    def problems() -> list:
+        found = json.loads(asked.attempt("status", "-w", "json").stdout)["problems"]
+        tap.note(str(found := [p for p in found if p["severity"] != "note"]))
+        return [(p["code"], p["text"].partition(",")[0], p["fix"].partition(",")[0]) for p in found]
+    wanted = [("member_outdated", m.name + " runs keelfs " + version, fix) for m in old]
+    tap.wait_until(lambda: problems() == wanted, 40, str(wanted), pause=1)
+
+
+def upgrade_machine(m: joined.Machine) -> None:
+    m.stop()
+    m.command, m.binary = m.command.replace(m.binary, rig.keelfs()), rig.keelfs()
+    m.launch()
+
+
+@test(limit=180, soak=release.IN_SOAK)
+def status_names_the_older_majority(_):
+    n1, n2, n3 = machines = joined.machines("n1", "n2", "n3")
+    for m in machines:
+        m.binary = release.build("0.10.0")
+    n1.init()
+    for m in (n2, n3):
+        m.join(n1, n1.token())
+    upgrade_machine(n3)
+    expect_outdated(n3, [n1, n2], "0.10.0", "stop keelfs on all machines")
+
+
+@test(limit=180, soak=release.IN_SOAK)
+def status_names_an_older_learner_and_its_upgrade_suffices(_):
+    """Its request to join is the same as that of 0.11.0, so it is admitted."""
+    n1, n2 = joined.machines("n1", "n2")
+    n2.binary = release.build("0.10.0")
+    n1.init()
+    n2.set_up("join", n1.address, n1.token())
+    n2.launch()
+    expect_outdated(n1, [n2], "0.10.0 or earlier", "stop keelfs on that machine")
+    upgrade_machine(n2)
+    n2.wait_until_ready()
+    expect_outdated(n1, [], "", "")
 
 
 def stop_all_and_upgrade(base: str, old: str) -> None:
