@@ -171,16 +171,13 @@ void elections_print(const struct overview *o)
     for (size_t i = 0; elected_services_get(o, i, &lock); i++) {
         (void)printf("%-14s%s on %s\n", i == 0 ? "Leaders:" : "", lock.name,
                      lock.machine[0] != '\0' ? lock.machine : "-");
-        if (lock.standby_count >= 0) {
-            (void)printf(
-                "%16s%" PRId64 " %s", "", lock.standby_count,
-                plural((uint64_t)lock.standby_count, "standby", "standbys"));
-            for (size_t k = 0; lock.standbys[k][0] != '\0'; k++) {
-                (void)printf("%c %s", k == 0 ? ':' : ',', lock.standbys[k]);
-            }
-            (void)puts(lock.standby_count > LEADERS_STANDBYS_MAX ? ", ..."
-                                                                 : "");
+        (void)printf(
+            "%16s%" PRId64 " %s", "", lock.standby_count,
+            plural((uint64_t)lock.standby_count, "standby", "standbys"));
+        for (size_t k = 0; lock.standbys[k][0] != '\0'; k++) {
+            (void)printf("%c %s", k == 0 ? ':' : ',', lock.standbys[k]);
         }
+        (void)puts(lock.standby_count > LEADERS_STANDBYS_MAX ? ", ..." : "");
         if (lock.waiting[0] != '\0') {
             (void)printf("%16swaits for its timer%s\n", "",
                          strcmp(lock.waiting, "job") == 0
