@@ -81,7 +81,7 @@ void session_expect_error(struct cluster *c, const char *why,
                           void (*explain)(struct advice *ret));
 struct session_error session_error_of(const struct channel_call *q);
 /* The member's text for a response that is too large speaks of committed writes
- * even after a read. It cannot change, because older mounts match it. */
+ * even after a read. It cannot change, because mounts match it. */
 const char *session_error_text(const char *why, const char *path,
                                struct bytes request);
 

@@ -136,8 +136,7 @@ struct kv_range_spec {
     bool quota; /* extension, of one key outside a transaction: also return the
                    quota that covers it */
     bool group_itself; /* extension, of a client: keys.key is a group's name,
-                          and the server's own item for it is wanted.  A server
-                          before 0.3.0 returns keys */
+                          and the server's own item for it is wanted */
 
     /* Extension, for a read of one key outside a transaction: its item has at
      * most value_max bytes of the value, from value_offset on.  0: all. */
