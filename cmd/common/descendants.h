@@ -8,7 +8,7 @@
 
 struct descendant {
     pid_t pid, parent;
-    bool is_zombie, ignores_sigterm;
+    bool is_zombie, is_stopped, ignores_sigterm;
     char name[16];
 };
 
@@ -20,6 +20,11 @@ void descendants_report(const char *text, pid_t except);
 /* Reaps children, and sends SIGKILL to the remaining descendants. Returns true
  * if there were none. */
 bool descendants_kill_own(void);
+/* Sends SIGSTOP to the descendants that run, other than `except`. Call it
+ * regularly, because anyone may continue them. */
+void descendants_pause(pid_t except);
+/* Continues those that descendants_pause() has stopped. */
+void descendants_resume(void);
 
 /* Call this in prepare() of a child whose orphan_signal is SIGTERM. It forks,
  * and returns only in the new process. The caller stays as its supervisor, and

@@ -19,6 +19,7 @@
 
 #define SETTLE_MS   100   /* for a sender to signal each process in turn */
 #define SCAN_MS     500   /* between two searches for new orphans */
+#define PAUSED_MS   100   /* between two checks of a paused command */
 #define WORKERS_MS  5000  /* for a server to stop its own workers */
 #define HURRY_MS    10000 /* until SIGKILL, if waiting is futile or unsafe */
 #define FINISH_MS   90000 /* until SIGKILL, after the command has ended */
@@ -40,6 +41,7 @@ static struct {
     pid_t group; /* the process group that the command shares, or 0 */
     int fence, grace_ms, exit_status;
     bool is_stopping, has_expired;
+    bool is_pausable, is_paused;
     /* Sets of signals: those to pass on, and those that the witness and the
      * supervisor have received. */
     uint64_t requested, witnessed, received;
@@ -267,13 +269,42 @@ static bool reap(void)
     return pid == 0;
 }
 
+/* Pauses or resumes the descendants. Paused ones cannot stop in order, so they
+ * are killed instead. */
+static void follow_fence(void)
+{
+    const bool is_due =
+        poll(&(struct pollfd){.fd = s.fence, .events = POLLIN}, 1, 0) > 0;
+    const bool is_to_end =
+        s.is_stopping || s.command == 0 ||
+        (s.requested & (BIT(SIGTERM) | BIT(SIGINT) | BIT(SIGQUIT))) != 0;
+    const bool has_finished = s.command == 0 && !s.is_stopping && !s.is_paused;
+    if (s.has_expired || has_finished) {
+        return;
+    }
+    if (is_due && is_to_end) {
+        s.has_expired = s.is_stopping = true;
+        s.kill_ms = s.now_ms;
+    } else if (is_due) {
+        descendants_pause(s.witness);
+    } else if (s.is_paused) {
+        descendants_resume();
+    }
+    s.is_paused = is_due;
+}
+
 static void await_event(int signals)
 {
+    const bool awaits_fence =
+        !s.has_expired && !s.is_paused &&
+        !(s.is_pausable && s.command == 0 && !s.is_stopping);
     const int64_t times[] = {s.pass_ms, s.orphans_ms, s.all_ms, s.kill_ms};
     struct pollfd events[] = {
         {.fd = signals, .events = POLLIN},
-        {.fd = s.has_expired ? -1 : s.fence, .events = POLLIN}};
-    int64_t next_ms = s.is_stopping ? s.now_ms + SCAN_MS : NEVER;
+        {.fd = awaits_fence ? s.fence : -1, .events = POLLIN}};
+    int64_t next_ms = s.is_paused     ? s.now_ms + PAUSED_MS
+                      : s.is_stopping ? s.now_ms + SCAN_MS
+                                      : NEVER;
     struct signalfd_siginfo got;
     for (size_t i = 0; i < count_of(times); i++) {
         next_ms =
@@ -292,7 +323,7 @@ static void await_event(int signals)
             within(&s.pass_ms, SETTLE_MS);
         }
     }
-    if (events[1].revents != 0) {
+    if (events[1].revents != 0 && !s.is_pausable) {
         s.has_expired = true;
         stop_within(s.grace_ms);
     }
@@ -305,11 +336,14 @@ static _Noreturn void supervise(int signals)
             s.parent = 0;
             stop_within(s.fence >= 0 ? HURRY_MS : 0);
         }
+        if (s.is_pausable) {
+            follow_fence();
+        }
         if (s.now_ms >= s.pass_ms || s.now_ms >= s.orphans_ms) {
             pass_requested();
         }
         if (s.now_ms >= s.orphans_ms) {
-            if (s.fence < 0 && !s.is_stopping &&
+            if ((s.fence < 0 || s.is_pausable) && !s.is_stopping &&
                 (s.witnessed & (BIT(SIGTERM) | BIT(SIGINT))) == 0) {
                 break; /* the command has left a daemon on purpose */
             }
@@ -398,6 +432,12 @@ pid_t job_start(const char *const *words, int fence, int grace_ms)
                                              .prepare = become_supervisor});
     (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
     return supervisor;
+}
+
+pid_t job_start_pausable(const char *const *words, int fence)
+{
+    s.is_pausable = true;
+    return job_start(words, fence, 0);
 }
 
 void job_pass_stops(void)

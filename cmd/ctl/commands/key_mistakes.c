@@ -33,15 +33,23 @@ void mistakes_check_prefixes(const struct args *a)
     }
 }
 
-void mistakes_check_lock(const char *name, int limit_ms)
+void mistakes_check_lock(const char *name, int limit_ms, bool refuses)
 {
     char mount_point[PATH_MAX];
-    if (mount_path_find_mount(name, limit_ms, mount_point)) {
-        ctl_warn("'%s' looks like a path on the mount %s, but is taken as the "
-                 "name of a lock, which does not exclude locks on that file; "
-                 "to lock the file, use flock",
+    if (!mount_path_find_mount(name, limit_ms, mount_point)) {
+        return;
+    }
+    if (refuses) {
+        ctl_fail(CTL_BAD_ARGS,
+                 "'%s' is a path on the mount %s, and a lock of that name "
+                 "would not exclude locks on the file: use flock, or choose "
+                 "another name",
                  name, mount_point);
     }
+    ctl_warn("'%s' looks like a path on the mount %s, but is taken as the "
+             "name of a lock, which does not exclude locks on that file; "
+             "to lock the file, use flock",
+             name, mount_point);
 }
 
 /* Under `ssh -t`, a script reads a hint as part of the output. */

@@ -9,9 +9,9 @@
 void mistakes_check_key(const char *key);
 /* Does so for each value of the command's --prefix and --dest-prefix. */
 void mistakes_check_prefixes(const struct args *a);
-/* Warns if the name of a lock is a path on a mount. `limit_ms` is that of
- * mount_path_find_mount(). */
-void mistakes_check_lock(const char *name, int limit_ms);
+/* Ends the process, or only warns, if the name of a lock is a path on a mount.
+ * `limit_ms` is that of mount_path_find_mount(). */
+void mistakes_check_lock(const char *name, int limit_ms, bool refuses);
 
 /* Call this after `get` or `del` has found nothing. On a terminal, it says if
  * the key lacks its first slash, or if --prefix is missing. */

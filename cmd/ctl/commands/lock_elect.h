@@ -15,5 +15,7 @@ void lock_show_holder(struct bytes key, struct bytes value,
 
 /* Reports that --timeout has passed, and returns the exit status. */
 int lock_timed_out(const struct args *a);
+/* The same for a signal that has ended the wait of a command. */
+int lock_interrupted(const struct args *a);
 
 #endif

@@ -91,7 +91,8 @@ def an_answer_with_nothing_in_it_is_no_crash(base):
              "move-leader 1", "alarm list", "alarm disarm", "downgrade validate 3.5", "user add u:p", "user get u",
              "user get u --detail", "user list", "user delete u", "user grant-role u r", "role add r", "role get r",
              "role list", "role grant-permission r read k", "role revoke-permission r k", "auth enable",
-             "auth status", "auth disable", "log a", "diff 1 a", "revert a --to 1", "lock l true", "elect e v",
+             "auth status", "auth disable", "log a", "diff 1 a", "revert a --to 1", "elect e v",
+             "lock --timeout=100ms l true",
              "make-mirror " + server.endpoint, "snapshot save %s/s" % base)
     for line in lines:
         for form in ("simple", "fields", "json") if line.split()[0] != "elect" else ("simple",):
@@ -115,8 +116,10 @@ def an_answer_with_nothing_in_it_is_no_crash(base):
 def a_lock_is_nobodys_whose_revision_is_not_known(base):
     """Without the lock's revision, the earlier waiters cannot be found."""
     server = Mock({"LeaseGrant": message((2, 9), (3, 60)), "LeaseKeepAlive": message((2, 9), (3, 60))})
-    done = run("--endpoints", server.endpoint, "lock", "l", "echo", "mine")
+    done = run("etcdctl", "--endpoints", server.endpoint, "lock", "l", "echo", "mine")
     expect_equal((done.returncode, done.stdout, done.stderr), (1, "", "Error: the server's response has no revision\n"))
+    done = run("--endpoints", server.endpoint, "lock", "--timeout=300ms", "l", "echo", "mine")
+    expect_equal((done.returncode != 0, done.stdout), (True, ""))
     server.close()
 
 

@@ -446,13 +446,13 @@ def commands_that_wait_outlast_the_dial_timeout(base):
 
 @test(limit=60, needs=["strace"])
 def a_command_that_cannot_be_started_or_awaited_is_handled(base):
-    def failing(call, error):
+    def failing(call, error, *name):
         return ["strace", "-qq", "-o", os.devnull, "-e", "trace=" + call, "-e", "inject=%s:error=%s" % (call, error),
-                "env", "LSAN_OPTIONS=detect_leaks=0", rig.keelfs(), "--endpoints", server.endpoint]
+                "env", "LSAN_OPTIONS=detect_leaks=0", rig.keelfs(), *name, "--endpoints", server.endpoint]
 
     server = remote.Server(base=base)
     server.start()
-    lock = Running(failing("pidfd_open", "ENOSYS"), "lock", "l", "--", "sh", "-c", "echo ran; exit 3")
+    lock = Running(failing("pidfd_open", "ENOSYS", "etcdctl"), "lock", "l", "--", "sh", "-c", "echo ran; exit 3")
     expect_equal((lock.process.wait(30 * tap.SLOW), lock.text()), (3, "ran\n"), "without pidfd_open")
     lock = Running(failing("clone", "EAGAIN"), "lock", "l", "true")
     expect_equal((lock.process.wait(30 * tap.SLOW), lock.text()), (1, "Error: true: Resource temporarily unavailable\n"))

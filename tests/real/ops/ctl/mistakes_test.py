@@ -267,8 +267,7 @@ def every_command_warns_of_a_path_in_place_of_a_key(_):
     n1, = machines("n1")
     init(n1)
     path, warning = n1.mount + "/app/", "Warning: '%s/app/' looks like a path on the mount" % n1.mount
-    cells = cells_of(n1, {"lock MOUNT/app/ true": warning + ".*flock", "lock --fence MOUNT/app/ true": warning + ".*flock",
-                          "elect MOUNT/app/ me": warning})
+    cells = cells_of(n1, {"lock MOUNT/app/ true": "Error: .* is a path on the mount.*flock", "elect MOUNT/app/ me": warning})
     for c in commands():
         words = [*c.name.split(), *arguments_of(n1, c)]
         if re.search(r"^ +--prefix [A-Z]+ ", c.help, re.M):
@@ -322,7 +321,7 @@ def advice_does_not_split_the_json_of_endpoint_health(_):
 
 
 @test(limit=120, needs=("strace",))
-def a_lock_is_released_beside_a_mount_that_hangs(_):
+def a_lock_refuses_a_path_on_a_mount_that_hangs(_):
     n1, other = machines("n1", "other")
     n1.init()
     other.init()
@@ -330,7 +329,7 @@ def a_lock_is_released_beside_a_mount_that_hangs(_):
     with delayed(types.SimpleNamespace(base=other.root, pid=other.process.pid), "writev", "1000s"):
         for flags in ["--fence"], []:
             done = n1.attempt("lock", *flags, other.mount + "/job", "true", timeout=20 * tap.SLOW)
-            expect(done.returncode == 0 and "looks like a path" in done.stderr, done.stderr)
+            expect(done.returncode != 0 and "is a path on the mount" in done.stderr, done.stderr)
 
 
 @test(limit=120)

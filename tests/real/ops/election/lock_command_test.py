@@ -1,0 +1,164 @@
+#!/usr/bin/env python3
+"""`keelfs lock NAME COMMAND` never lets its command run without the lock."""
+
+import contextlib
+import os
+import signal
+import subprocess
+
+from harness import calls, remote, rig, tap
+from harness.cable import Cable
+from harness.locks import Job, own_interface
+from harness.tap import expect, expect_equal, test
+
+
+class Site:
+    """A member, and a command under `keelfs lock` that reaches it through a cable."""
+
+    def __init__(self, base):
+        self.server = remote.Server(base)
+        self.cable = Cable(self.server.port)
+        self.job, self.log, self.holder = Job(base + "/job"), base + "/said", None
+        self.server.start()
+
+    def hold(self, *flags, program=()):
+        with open(self.log, "w") as log:
+            self.holder = subprocess.Popen([rig.keelfs(), *program, "--endpoints", self.cable.endpoint, "lock", *flags, "l",
+                                            "--", *self.job.words], stdin=subprocess.DEVNULL, stderr=log)
+        self.job.works()
+
+    def run(self, *words):
+        done = remote.run("--endpoints", self.server.endpoint, "--command-timeout=60s", *words)
+        expect_equal(done.returncode, 0, done.stderr)
+        return done.stdout
+
+    def says(self, text):
+        tap.wait_until(lambda: text.encode() in calls.read(self.log), 60, repr(text))
+
+    def close(self):
+        self.job.end()
+        if self.holder is not None:
+            self.holder.kill()
+        self.server.close()
+
+
+def site_of(base):
+    return contextlib.closing(Site(base))
+
+
+@test(limit=120)
+def a_command_is_paused_before_its_successor_runs_and_then_killed(base):
+    with site_of(base) as site:
+        site.hold("--ttl=5")
+        site.cable.cut()
+        site.run("lock", "l", "true")
+        expect_equal(site.job.state(), "paused")
+        steps = site.job.steps()
+        site.cable.mend()
+        expect_equal([site.holder.wait(), site.job.state(), site.job.steps(), site.job.is_done()], [1, "ended", steps, False])
+        site.says("the lock was lost")
+
+
+@test(limit=120)
+def a_command_is_paused_even_if_keelfs_lock_is_stopped(base):
+    with site_of(base) as site:
+        site.hold("--ttl=5")
+        site.holder.send_signal(signal.SIGSTOP)
+        site.run("lock", "l", "true")
+        expect_equal(site.job.state(), "paused")
+        site.holder.kill()
+        site.job.becomes("ended")
+        expect(not site.job.is_done(), "the script went on")
+
+
+@test(limit=120)
+def a_command_survives_an_outage_of_the_cluster(base):
+    with site_of(base) as site:
+        site.hold("--ttl=8")
+        site.server.stop()
+        site.job.becomes("paused")
+        site.server.start()
+        site.job.works()
+        site.job.end()
+        expect_equal([site.holder.wait(), site.job.is_done()], [0, True])
+
+
+@test(limit=120)
+def a_signal_kills_a_paused_command(base):
+    with site_of(base) as site:
+        site.hold("--ttl=3", "--command-timeout=1s")
+        site.cable.cut()
+        site.job.becomes("paused")
+        site.holder.terminate()
+        expect_equal([site.holder.wait(), site.job.state(), site.job.is_done()], [1, "ended", False])
+
+
+@test(limit=120)
+def a_lock_that_is_taken_away_is_an_error(base):
+    with site_of(base) as site:
+        site.hold("--ttl=1h")
+        site.run("del", "--prefix", "l/")
+        expect_equal([site.holder.wait(), site.job.state()], [1, "ended"])
+        flags = ("--endpoints", site.server.endpoint)
+        done = remote.run(*flags, "lock", "--ttl=1h", "l", "--", rig.keelfs(), *flags, "del", "--prefix", "l/")
+        expect_equal(done.returncode, 1, "the status if the command ends with the lock")
+
+
+@test(limit=120)
+def a_daemon_outlasts_the_command_and_the_lock(base):
+    with site_of(base) as site:
+        site.run("lock", "--ttl=1h", "l", "--", "sh", "-c", 'setsid "$@" >/dev/null 2>&1 &', "sh", *site.job.words)
+        expect_equal(site.run("get", "--prefix", "l/"), "", "the lock's keys")
+        site.job.works()
+
+
+@test(limit=120)
+def under_the_name_etcdctl_the_command_runs_on(base):
+    with site_of(base) as site:
+        site.hold("--ttl=3", program=["etcdctl"])
+        site.run("lease", "revoke", site.run("lease", "list").split()[-1])
+        site.says("session expired")
+        site.job.works()
+        site.job.end()
+        expect_equal(site.holder.wait(), 0)
+
+
+@test(limit=120, needs=("ip",))
+def a_command_runs_on_while_the_network_is_down_on_purpose(base):
+    own_interface("down")
+    with site_of(base) as site:
+        site.hold("--ttl=5")
+        site.cable.cut()
+        site.run("lock", "l", "true")
+        site.job.works()
+        site.job.end()
+        tap.wait_until(site.job.is_done, 60, "the job's end")
+        site.cable.mend()
+        expect_equal(site.holder.wait(), 1, "the status after the loss of the lock")
+
+
+@test(limit=120, needs=("ip",))
+def a_lost_carrier_pauses_the_command(base):
+    own_interface("no carrier")
+    with site_of(base) as site:
+        site.hold("--ttl=5")
+        site.cable.cut()
+        site.run("lock", "l", "true")
+        expect_equal(site.job.state(), "paused")
+
+
+@test(limit=120)
+def a_path_on_a_mount_is_refused(base):
+    node = rig.Node(base, mounts=("m",)).serve_clients()
+    with contextlib.closing(node):
+        node.start()
+        path, flags = node.mounts[0] + "/job.lock", ("--endpoints", node.endpoint)
+        for words in (["lock", path], ["lock", path, "touch", base + "/ran"], ["lock", "--fence", path, "touch", base + "/ran"]):
+            done = remote.run(*flags, *words)
+            expect(done.returncode != 0 and "use flock" in done.stderr and not os.path.exists(base + "/ran"), done.stderr)
+        done = remote.run("etcdctl", *flags, "lock", path, "true")
+        expect(done.returncode == 0 and "looks like a path" in done.stderr, done.stderr)
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, lambda options: rig.NoNode())
