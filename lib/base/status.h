@@ -153,7 +153,11 @@
     X(RESPONSE_LIMIT,                                                          \
       "keelfs: the response exceeds this client's share of the member's "      \
       "memory: read less at a time; any writes were committed",                \
-      ENOMEM, GRPC_RESOURCE_EXHAUSTED)
+      ENOMEM, GRPC_RESOURCE_EXHAUSTED)                                         \
+    X(STANDBY,                                                                 \
+      "keelfs: these keys are a standby's copy: write to the source, or run "  \
+      "'keelfs standby promote' first",                                        \
+      EROFS, GRPC_FAILED_PRECONDITION)
 
 enum status {
 #define STATUS_ENUM(name, text, error, grpc) ST_##name,

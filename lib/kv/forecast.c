@@ -16,6 +16,7 @@ struct kv_forecast kv_forecast_read(struct bytes encoded, struct bytes key)
     struct kv_forecast f = {
         .is_known = true, .may_be_denied = true, .quota_left = UINT64_MAX};
     struct reader r = reader_of(encoded);
+    bool is_standby = false;
     do {
         struct kv_keys keys;
         const uint8_t kind = read_u8(&r);
@@ -34,7 +35,10 @@ struct kv_forecast kv_forecast_read(struct bytes encoded, struct bytes key)
         } else if (kind == KV_FORECAST_QUOTA && number < f.quota_left &&
                    bytes_starts_with(key, keys.key)) {
             f.quota_left = number;
+        } else if (kind == KV_FORECAST_STANDBY) {
+            is_standby |= bytes_starts_with(key, keys.key);
         }
     } while (!reader_done(&r));
+    f.may_be_denied |= is_standby;
     return f;
 }

@@ -15,7 +15,8 @@ enum kv_forecast_kind {
     KV_FORECAST_FULL,     /* an alarm or a full disk refuses puts */
     KV_FORECAST_WRITABLE, /* the user may write these keys */
     /* Keys with this prefix can grow by at least the number of bytes. */
-    KV_FORECAST_QUOTA
+    KV_FORECAST_QUOTA,
+    KV_FORECAST_STANDBY /* only a mirror may write keys with this prefix */
 };
 
 /* What a forecast says about one key. Zeroed, it gives no reason for doubt. */

@@ -328,7 +328,7 @@ struct kv_ops {
     enum status (*revision_at)(struct kv *kv, int64_t time_ns, int64_t *ret);
     int64_t (*revision_time)(struct kv *kv, int64_t revision);
     void (*status)(struct kv *kv, struct kv_status *ret);
-    /* See forecast.h. A member has the first, and a client the second. */
+    /* See forecast.h. Only a member has the first. */
     void (*encode_forecast)(struct kv *kv, const struct kv_caller *caller,
                             struct buf *to);
     struct kv_forecast (*forecast)(struct kv *kv, struct bytes key);

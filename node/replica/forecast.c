@@ -1,6 +1,8 @@
 #include "node/replica/forecast.h"
 
+#include "lib/base/codec.h"
 #include "node/replica/replica_internal.h"
+#include "store/standby.h"
 #include "store/write_limits.h"
 
 void replica_encode_forecast(struct kv *kv, const struct kv_caller *caller,
@@ -21,7 +23,23 @@ void replica_encode_forecast(struct kv *kv, const struct kv_caller *caller,
                             ? r->space.limit - stats.used_bytes
                             : 0);
     }
+    struct reader standbys = reader_of(store_standbys(r->store));
+    while (!reader_done(&standbys)) {
+        kv_forecast_add(to, KV_FORECAST_STANDBY,
+                        (struct kv_keys){.key = read_sized(&standbys)}, 0);
+    }
     store_write_limits(r->store, caller->user, to);
+}
+
+struct kv_forecast replica_forecast(struct kv *kv, struct bytes key)
+{
+    const struct replica *r = container_of(kv, struct replica, kv);
+    struct reader standbys = reader_of(store_standbys(r->store));
+    struct kv_forecast f = {.is_known = false};
+    while (!reader_done(&standbys)) {
+        f.may_be_denied |= bytes_starts_with(key, read_sized(&standbys));
+    }
+    return f;
 }
 
 /* Estimates whether compacting all history would free `missing` bytes. */

@@ -16,6 +16,9 @@ void change_record(struct apply *a, struct bytes key, struct version *v)
     } else if (a->sub == 0) {
         a->s->timeline.newest_ns = v->mtime_ns;
     }
+    if (bytes_starts_with(key, STORE_CHECKPOINTS)) {
+        a->s->standbys.changed_revision = a->revision;
+    }
     v->mod_revision = a->revision;
     v->sub = a->sub++;
     v->author = a->author;

@@ -13,7 +13,7 @@ import subprocess
 import threading
 import time
 
-from harness import calls, rig, served, tap
+from harness import calls, gateway, remote, rig, served, tap
 from harness.ports import free_ports
 from harness.tap import expect, expect_equal, test
 
@@ -237,6 +237,15 @@ def a_promoted_standby_is_never_changed(base):
     def by_command():
         expect("promoted" in s.run(s.standby, "standby", "promote", "--prefix=/copy/"), "the output of promote")
 
+    def unchecked(**operation):
+        """Writes as through a member that does not know of the standby yet."""
+        touch = {"request_put": {"key": b"\0keelfs/standby//copy/", "ignore_value": True}}
+        for operations in ([operation, touch], [touch]):
+            gateway.post(s.standby, "kv/txn", success=operations)
+
+    def put(key):
+        unchecked(request_put={"key": key, "value": b"own"})
+
     def while_stopped(change):
         s.kill()
         change()
@@ -248,9 +257,9 @@ def a_promoted_standby_is_never_changed(base):
         s.shell("mkdir app; mkdir %s/copy; echo own >%s/copy/f" % (s.there, s.there))
         s.start(*flags)
         s.stops("already has keys")
-        for promote, wanted in ((by_command, b"1\n"), (lambda: calls.put(s.there + "/copy/f", b"own"), b"own"),
-                                (lambda: os.unlink(s.there + "/copy/g"), b"1\n"),
-                                (lambda: while_stopped(lambda: calls.put(s.there + "/copy/new", b"own")), b"1\n")):
+        for promote, wanted in ((by_command, b"1\n"), (lambda: put(b"/copy/f"), b"own"),
+                                (lambda: unchecked(request_delete_range={"key": b"/copy/g"}), b"1\n"),
+                                (lambda: while_stopped(lambda: put(b"/copy/new")), b"1\n")):
             s.run(s.standby, "del", "--prefix", "/copy/")
             s.shell("echo 1 >app/g; echo 0 >app/f")
             s.start(*flags)
@@ -266,6 +275,32 @@ def a_promoted_standby_is_never_changed(base):
             s.start(*flags)
             s.stops("promoted")
             expect_equal((calls.read(s.there + "/copy/f"), s.status("--prefix=/copy/")["state"]), (wanted, "promoted"))
+
+
+@test(limit=120, needs=NEEDS)
+def a_standby_refuses_other_writes_until_it_is_promoted(base):
+    with sites(base) as s, contextlib.closing(remote.Remote(base, s.standby.url, mount_options=rig.PATIENT)) as far:
+        s.shell("mkdir -p app/d; echo 1 >app/f")
+        s.start("--standby", "--prefix=/app/", "--dest-prefix=/site/copy/")
+        s.becomes_equal("/app", "/site/copy")
+        s.standby.stop()
+        s.standby.start()
+        far.start()
+        for root in (s.there, far.root):
+            for change in ("echo x >.f.swp", "echo x >>f", "rm f", "mv f g", "mv f ../../out", "mkdir e", "rmdir d",
+                           "chmod 600 f", "ln f ../../link", "mv ../../site ../../moved", "ln -s f l"):
+                done = subprocess.run(["sh", "-c", change], cwd=root + "/site/copy", stderr=subprocess.PIPE, text=True,
+                                      env={**os.environ, "LC_ALL": "C"})
+                expect(done.returncode != 0 and "Read-only" in done.stderr, "%s: %s" % (change, done.stderr))
+            s.shell("exec 9<site/copy/f; flock 9; echo 1 >own; rm own", root)
+        for words in (["put", "/site/copy/f", "x"], ["del", "--prefix", "/site/copy/f"]):
+            status, _, error = served.keelfs("--endpoints", s.standby.url, *words)
+            expect(status == 1 and "standby promote" in error, error)
+        s.shell("echo 2 >app/f")
+        s.becomes_equal("/app", "/site/copy")
+        s.run(s.standby, "standby", "promote", "--prefix=/site/copy/")
+        for root in (s.there, far.root):
+            calls.put(root + "/site/copy/f", b"own")
 
 
 @test(limit=120, needs=NEEDS)
