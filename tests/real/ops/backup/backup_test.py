@@ -1,13 +1,14 @@
 #!/usr/bin/env python3
 """Scheduled backups, and the members of a restored cluster (docs/operations/BACKUP.md)."""
 
+import contextlib
 import glob
 import json
 import os
 import shutil
 import subprocess
 
-from harness import calls, group, joined, metrics, rig, served, tap
+from harness import calls, group, joined, metrics, remote, rig, served, tap
 from harness.tap import expect, expect_equal, test
 
 
@@ -232,6 +233,78 @@ def a_restore_takes_the_voting_members_from_either_format(base):
                 expect_equal((words[3], sorted(words[5].split(","))),
                              ("'%s'" % name, ["n1=" + n1.peer_url, "n2=" + n2.peer_url]), "name and members")
         expect("default=http://localhost:2380" in keelfs(*restore, path + ".alone"), "a restore without a name")
+
+
+SMALL_LIMITS = ["--quota-backend-bytes", "32MiB", "--backup-max-bytes", "64MiB", "--backup-keep-daily", "7"]
+
+
+def replace(path, times, size):
+    for _ in range(times):
+        calls.put(path + ".new", os.urandom(size))
+        os.rename(path + ".new", path)
+
+
+def value_in(base, file, path):
+    with contextlib.closing(remote.Remote(base, file, "old")) as mount:
+        mount.start(60)
+        return calls.read_or_none(mount.root + path)
+
+
+@test(limit=120)
+def the_history_of_a_busy_file_does_not_enlarge_the_backups(base):
+    folder = base + "/backups"
+    with group.Group(base) as g:
+        m = g.first(arguments=["--backup-dir", folder, "--backup-interval", "1s", *SMALL_LIMITS])
+        replace(m.root + "/list", 60, 160000)
+        calls.put(m.root + "/last", b"saved")
+        saves = m.output().count("saved backup")
+        tap.wait_until(lambda: m.output().count("saved backup") > saves + 1 and sizes(folder)[-1] < 1 << 20, 30, "a small backup")
+        m.stop()
+        expect_equal(value_in(base, backups(folder)[-1], "/last"), b"saved")
+
+
+@test(limit=120)
+def the_history_is_saved_before_a_busy_file_displaces_it(base):
+    folder = base + "/backups"
+    with group.Group(base) as g:
+        m = g.first(arguments=["--backup-dir", folder, *SMALL_LIMITS])
+        tap.wait_until(lambda: backups(folder), 20, "a backup")
+        calls.put(m.root + "/conf", b"good")
+        good = "/.keelfs/at/%d/conf" % calls.revision(m.root)
+        calls.put(m.root + "/conf", b"bad")
+        replace(m.root + "/image", 19, 1000000)
+        (history,) = tap.wait_until(lambda: glob.glob(folder + "/history-*.snapshot"), 30, "the saved history")
+        replace(m.root + "/image", 40, 1000000)
+        expect(calls.errno_of(calls.read, m.root + good), "the history was not compacted")
+        expect_equal(value_in(base, history, good), b"good")
+
+        m.stop()
+        os.utime(history, (0, os.stat(history).st_mtime - 8 * 86400))
+        m.start()
+        tap.wait_until(lambda: not os.path.exists(history), 30, "the removal of an old history")
+
+
+@test(limit=120)
+def a_snapshot_is_compact_only_if_it_would_fill_the_disk(base):
+    rig.need_root("mounting")
+    folder = base + "/small"
+    os.mkdir(folder)
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=8m", "small", folder], check=True)
+    try:
+        with group.Group(base) as g:
+            m = g.first()
+            calls.put(m.root + "/log", os.urandom(200000))
+            for appends, is_compact in ((15, False), (60, True)):
+                for _ in range(appends):
+                    with open(m.root + "/log", "ab") as log:
+                        log.write(b"line\n")
+                code, _, said = served.keelfs("--endpoints", m.client_url, "snapshot", "save", folder + "/saved")
+                expect_equal((code, "--compact" in said), (0, is_compact), said)
+                expect_equal(calls.read(folder + "/saved").startswith(b"keelfs snapshot"), is_compact, "the format")
+                keelfs("snapshot", "status", folder + "/saved")
+                os.remove(folder + "/saved")
+    finally:
+        subprocess.run(["umount", "-l", folder], check=True)
 
 
 if __name__ == "__main__":
