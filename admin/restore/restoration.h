@@ -30,7 +30,7 @@ struct restoration {
     bool has_recovery_key; /* the store has `ca`, encrypted to a recovery key */
     bool has_old_address;  /* a member in the backup had `peer_url` */
     int64_t made_s;        /* Unix time of the backup; 0 if it is not known */
-    int64_t revision;
+    int64_t revision, raised_revision;
     uint64_t keys_count;
     struct buf services; /* a line for each deployed service's stable release */
     /* For each other member, "NAME PEER-URL REPORT" and a NUL. See

@@ -162,6 +162,21 @@ static void is_saved(struct kv_call *call)
     has_failed(r, call->status, &r->save.fault);
 }
 
+/* The member's log is not replayed by others, because they join by a snapshot.
+ * After a failure, the revision is 0. */
+static void skip_revisions(struct recovery *r, int64_t *revision)
+{
+    char path[PATH_MAX];
+    struct fault why;
+    const enum status st = restore_skip_revisions(
+        path_join(r->options.data_dir, "store", path), revision, &why);
+    if (st != ST_OK) {
+        r->failure = st;
+        r->why = why;
+        *revision = 0;
+    }
+}
+
 enum status recovery_run(struct recovery *r, const char *snapshot,
                          int64_t *ret_revision, struct fault *reterr)
 {
@@ -188,6 +203,9 @@ enum status recovery_run(struct recovery *r, const char *snapshot,
     }
     node_stop(node);
     loop_free(r->loop);
+    if (*ret_revision != 0) {
+        skip_revisions(r, ret_revision);
+    }
     act_as_owner(r, false);
     *reterr = r->why;
     return r->failure;

@@ -29,8 +29,9 @@ enum status recovery_claim(struct recovery *r, struct fault *reterr) MUST_USE;
 bool recovery_cancel(struct recovery *r);
 
 /* Makes the stopped member a single-node cluster, and saves all that it has
- * before any client can change it. *ret_revision stays 0 if the member could
- * not start. Otherwise a failure concerns only the snapshot. */
+ * before any client can change it. Then raises its revision. *ret_revision is 0
+ * if the member could not start, or that has failed. Otherwise a failure
+ * concerns only the snapshot. */
 enum status recovery_run(struct recovery *r, const char *snapshot,
                          int64_t *ret_revision, struct fault *reterr) MUST_USE;
 

@@ -3,6 +3,7 @@
 #include "lib/base/log.h"
 #include "lib/base/must.h"
 #include "node/replica/replica_internal.h"
+#include "store/mvcc/gaps.h"
 
 #define SECOND_NS INT64_C(1000000000)
 
@@ -187,7 +188,8 @@ static int64_t next_step(const struct replica *r, int64_t limit)
     const int64_t compacted = store_compact_revision(r->store);
     const int64_t oldest = compacted > 1 ? compacted : 1;
     const struct store_age age = min_age(r);
-    int64_t to = oldest + (store_revision(r->store) - oldest + 3) / 4;
+    int64_t to = store_later_revision(
+        r->store, oldest, (store_revisions_after(r->store, oldest) + 3) / 4);
     to = to < limit ? to : limit;
     if (age.age_ns > 0 && to > oldest) {
         const int64_t aged = store_aged_revision(r->store, &age);
@@ -312,8 +314,9 @@ static bool step_for_disks(struct replica *r, const struct store_stats *stats,
         (b->history_bytes + stats->memtable_bytes) / excess >> b->disk_steps;
     const int64_t compacted = store_compact_revision(r->store);
     const int64_t oldest = compacted > 1 ? compacted : 1;
-    const int64_t to =
-        oldest + 1 + (store_revision(r->store) - oldest) / (int64_t)(parts + 1);
+    const int64_t to = store_later_revision(
+        r->store, oldest,
+        1 + store_revisions_after(r->store, oldest) / (int64_t)(parts + 1));
     const bool is_possible = step(r, to < limit ? to : limit);
     b->is_for_disks = b->out;
     b->disk_steps += b->out && parts > 0;

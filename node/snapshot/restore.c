@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "lib/base/dir.h"
@@ -14,6 +15,7 @@
 #include "lib/base/file.h"
 #include "lib/base/must.h"
 #include "lib/base/text.h"
+#include "lib/base/time_units.h"
 #include "node/bootstrap/identity.h"
 #include "node/bootstrap/join.h"
 #include "node/snapshot/restore_members.h"
@@ -21,6 +23,7 @@
 #include "node/snapshot/store_file.h"
 #include "node/snapshot/temp_data_dir.h"
 #include "store/auth_state.h"
+#include "store/mvcc/gaps.h"
 
 #define SUFFIX ".restoring"
 
@@ -338,6 +341,24 @@ static enum status review(struct restore *r, struct fault *reterr)
     return st;
 }
 
+enum status restore_skip_revisions(const char *store_dir, int64_t *ret_revision,
+                                   struct fault *reterr)
+{
+    struct store_options so;
+    struct store *store;
+    struct timespec now;
+    store_options_default(&so);
+    enum status st = store_open(store_dir, &so, &store, reterr);
+    if (st == ST_OK) {
+        must(clock_gettime(CLOCK_REALTIME, &now) == 0);
+        st = store_skip_revisions(store, now.tv_sec * SECOND_NS + now.tv_nsec,
+                                  reterr);
+        *ret_revision = store_revision(store);
+        store_close(store);
+    }
+    return st;
+}
+
 static enum status build(struct restore *r, struct restore_result *ret,
                          struct fault *reterr)
 {
@@ -349,6 +370,10 @@ static enum status build(struct restore *r, struct restore_result *ret,
     }
     if (st == ST_OK && r->options->review != NULL) {
         st = review(r, reterr);
+    }
+    if (st == ST_OK && r->options->skips_revisions) {
+        st = restore_skip_revisions(r->building.dir.store, &ret->next_revision,
+                                    reterr);
     }
     if (st == ST_OK) {
         st = set_members(r, reterr);

@@ -69,15 +69,17 @@ struct restore_options {
                                checksums of its own, which are verified */
     uint64_t bump_revision; /* the next revision is so much higher */
     bool mark_compacted;    /* history before that is gone: watches end */
-    bool stays_unfinished;  /* no member starts before restore_finish() */
+    bool skips_revisions; /* as restore_skip_revisions(); for a single member */
+    bool stays_unfinished; /* no member starts before restore_finish() */
     struct restore_progress progress;
 };
 
 struct restore_result {
     uint64_t cluster_id, member_id;
     uint64_t keys_count;
-    int64_t revision; /* after the bump */
-    int64_t made_ns;  /* Unix time of the snapshot; 0 if it is not known */
+    int64_t revision;      /* after the bump */
+    int64_t next_revision; /* with skips_revisions: after that too */
+    int64_t made_ns;       /* Unix time of the snapshot; 0 if it is not known */
     int64_t store_revision; /* of a data.mdb; 0 for a snapshot */
 };
 
@@ -90,5 +92,9 @@ enum status restore_snapshot(const struct restore_options *o,
                              struct restore_result *ret,
                              struct fault *reterr) MUST_USE;
 enum status restore_finish(const char *data_dir, struct fault *reterr) MUST_USE;
+/* Raises the revision of a stopped single-node cluster above any that its lost
+ * members can have reached (store/mvcc/gaps.h). */
+enum status restore_skip_revisions(const char *store_dir, int64_t *ret_revision,
+                                   struct fault *reterr) MUST_USE;
 
 #endif

@@ -51,6 +51,7 @@ static inline bool etcd_revision_read(struct bytes from,
 /* Keys in "meta" that hold keelfs's cluster settings. etcd ignores them. */
 #define ETCD_META_BUDGET      "keelfsBudget"
 #define ETCD_META_OWNERS      "keelfsOwners"
+#define ETCD_META_GAPS        "keelfsGaps"
 #define ETCD_META_QUOTAS      "keelfsQuotas"
 #define ETCD_META_READ_LEASES "keelfsReadLeases"
 /* Present if the saved store could apply patches (store_load_start). */

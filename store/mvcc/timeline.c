@@ -10,6 +10,7 @@
 #include "lib/kv/skew.h"
 #include "store/budget.h"
 #include "store/internal.h"
+#include "store/mvcc/gaps.h"
 #include "store/watch/events.h"
 
 #define STEPS_RECORD "clock-steps"
@@ -103,7 +104,8 @@ static struct run run_at(const struct store *s, const struct clock_steps *steps,
 
 /* --- searching --- */
 
-/* *ret is INT64_MIN for a revision without changes. */
+/* A skipped revision has the time of the last one before it. *ret is INT64_MIN
+ * for any other revision without changes. */
 static enum status time_of(const struct store *s, int64_t revision,
                            int64_t *ret, struct fault *reterr)
 {
@@ -112,6 +114,11 @@ static enum status time_of(const struct store *s, int64_t revision,
     const struct changes_bounds one = {
         .cuts = true, .seen_max = 1, .bytes_max = 1};
     int64_t next;
+    struct store_gap gap;
+    if (store_find_gap(s, revision, &gap)) {
+        *ret = gap.time_ns > 0 ? gap.time_ns : INT64_MIN;
+        return ST_OK;
+    }
     const enum status st = revision > 1
                                ? changes_read(s, revision, revision, one, &a,
                                               &changes, &next, reterr)

@@ -4,6 +4,7 @@
 
 #include "lib/base/must.h"
 #include "store/internal.h"
+#include "store/mvcc/gaps.h"
 #include "store/watch/difference.h"
 #include "store/watch/events.h"
 #include "store/watch/resume.h"
@@ -182,6 +183,17 @@ static void watcher_enter(struct store *s, struct watcher *w)
     }
 }
 
+/* Whether the watcher resumes after a revision that this store has skipped. */
+static bool has_seen_lost_changes(const struct store *s, struct watcher *w)
+{
+    struct store_gap gap;
+    if (w->next_revision > 1 && store_find_gap(s, w->next_revision - 1, &gap) &&
+        w->next_revision < gap.to) {
+        w->gap_end = gap.to;
+    }
+    return w->gap_end != 0;
+}
+
 void store_watch(struct store *s, struct kv_watch *watch)
 {
     static const uint8_t zero[1] = {0};
@@ -208,6 +220,8 @@ void store_watch(struct store *s, struct kv_watch *watch)
                        bytes_compare(w->keys.end, w->keys.key) <= 0;
     if (empty) {
         watcher_enter_ended(h, w, ST_INVALID);
+    } else if (!watch->first && has_seen_lost_changes(s, w)) {
+        watcher_enter_ended(h, w, ST_COMPACTED);
     } else if (!watch->first || w->next_revision < n->compact_revision) {
         watcher_enter(s, w);
         w->tail.missing = w->with_locks ? 0 : watch->last;
@@ -247,6 +261,9 @@ enum status watcher_find_tail(struct store *s, struct watcher *w,
     if (t->until == 0) {
         t->until = s->hub.delivered;
         t->span = 1;
+    }
+    for (struct store_gap gap; store_find_gap(s, t->until, &gap);) {
+        t->until = gap.from;
     }
     *ret_next = w->next_revision;
     const int64_t from = t->until - t->span + 1;

@@ -2,6 +2,7 @@
 
 #include "lib/base/must.h"
 #include "store/budget.h"
+#include "store/mvcc/gaps.h"
 #include "tests/store/rig.h"
 
 #define SECOND INT64_C(1000000000)
@@ -152,4 +153,51 @@ TEST(timeline, history_from_the_future_ages_without_a_write)
     }
     EXPECT_INT(aged_at(&r, 20, 0), revision);
     rig_end(&r);
+}
+
+/* Skipping works from 2026 on. */
+#define LATER (8 * YEAR)
+
+static int64_t skip_at(struct rig *r, int64_t s)
+{
+    EXPECT_INT(store_skip_revisions(r->store, time_ns(s), &r->fault), ST_OK);
+    return store_revision(r->store);
+}
+
+TEST(timeline, skipped_revisions_disturb_no_search_and_do_not_count)
+{
+    struct rig r;
+    begin(&r);
+    const int64_t first = put_at(&r, LATER), second = put_at(&r, LATER + 10);
+    (void)put_at(&r, LATER + 20);
+    const int64_t raised = skip_at(&r, LATER + 30);
+    EXPECT_INT(put_at(&r, LATER + 40), raised + 1);
+    const int64_t again = skip_at(&r, LATER + 50);
+    EXPECT_INT(put_at(&r, LATER + 60), again + 1);
+    EXPECT_INT(revision_at(&r, LATER + 5), first);
+    EXPECT_INT(revision_at(&r, LATER + 15), second);
+    EXPECT_INT(revision_at(&r, LATER + 35), raised);
+    EXPECT_INT(revision_at(&r, LATER + 65), again + 1);
+    EXPECT_INT(store_revisions_after(r.store, first), 4);
+    EXPECT_INT(store_later_revision(r.store, first, 1), second);
+    EXPECT_INT(store_later_revision(r.store, first, 3), raised + 1);
+    EXPECT_INT(store_later_revision(r.store, first, 4), again + 1);
+    EXPECT_INT(store_later_revision(r.store, raised - 5, 1), raised + 1);
+    rig_end(&r);
+}
+
+TEST(timeline, an_older_copy_is_raised_above_an_earlier_restore)
+{
+    struct rig newer, older;
+    begin(&newer);
+    begin(&older);
+    (void)put_at(&older, LATER);
+    (void)put_at(&newer, LATER + 3600);
+    (void)skip_at(&newer, LATER + 7200);
+    const int64_t reached = skip_at(&newer, LATER + 7201);
+    EXPECT(skip_at(&older, LATER + 7202) > reached + 50000);
+    const int64_t before = store_revision(newer.store);
+    EXPECT(skip_at(&newer, 0) >= before + 1000000000); /* a clock is behind */
+    rig_end(&older);
+    rig_end(&newer);
 }

@@ -350,6 +350,38 @@ def a_cluster_without_a_recovery_key_gets_one_and_etcd_reads_its_snapshots(_):
     expect_equal(trusted(n1), ca)
 
 
+@test(limit=60)
+def a_restore_lowers_no_fencing_token_and_keeps_the_history(_):
+    def token():
+        return int(n1.run("lock", "job", "printenv", "ETCD_LOCK_REV"))
+
+    def watch_from(revision):
+        return n1.attempt("watch", "/conf", "--rev", str(revision), "--", "sh", "-c", "kill $PPID")
+
+    n1, = machines("n1")
+    key = init(n1)
+    n1.write("cluster/conf", "good")
+    good = calls.revision(n1.mount)
+    n1.write("cluster/conf", "bad")
+    files = [save(n1, "compact", "--compact"), save(n1, "etcd")]
+    last = calls.revision(n1.mount)
+    for file in files:  # the second restore must also pass the tokens of the first
+        before = token()
+        destroy(n1)
+        contains(restore(n1, file, "--recovery-key-file", key), "No backup is copied")
+        expect(token() > before, "the token went back")
+        expect_equal(n1.read("cluster/.keelfs/at/%d/conf" % good), "good")
+        contains(watch_from(before + 1).stderr, "compacted")
+        contains(watch_from(last).stdout, "bad")
+        contains(n1.run("changes"), "conf")
+        n1.run("undo", "/conf", str(last), "--yes")
+        expect_equal(n1.read("cluster/conf"), "good")
+        contains(n1.run("log", "/conf"), str(good))
+        n1.run("endpoint", "hashkv")
+        n1.run("compaction", str(calls.revision(n1.mount)), "--physical")
+    contains(n1.attempt("status").stdout, "copy them to another machine")
+
+
 if __name__ == "__main__":
     OPTIONS = tap.parse(__doc__)
     raise SystemExit(1 if tap.run(OPTIONS, rig.NoNode()) else 0)

@@ -52,12 +52,13 @@ def a_survivor_continues_alone_and_the_others_stop_for_good(_):
     n1, n2, n3, web = three()
     web.join(n1, n1.token("--mount-only"), "--mount-only")
     web.stop()
+    old = calls.revision(n3.mount)
     n1.stop(signal.SIGKILL)
     contains(n3.run("recover", "--yes", status=1), "enough members for a quorum")
     n2.stop(signal.SIGKILL)
     tap.wait_until(lambda: "keelfs recover" in problems(n3)[1].get("no_quorum", ""), 30, "the advice of status")
     asked = n3.run("recover", status=1, stdin=subprocess.DEVNULL)
-    for part in ("n1 at https://", "n2 at https://", "are lost", "fencing tokens", "--bump-revision", "nothing was changed"):
+    for part in ("n1 at https://", "n2 at https://", "are lost", "fencing token", "nothing was changed"):
         contains(asked, part)
     contains(n3.run("recover", "--yes", "--snapshot", n3.root + "/log", status=1), "it exists")
     expect(n3.process.poll() is None, "a refused recovery stopped the server")
@@ -71,6 +72,9 @@ def a_survivor_continues_alone_and_the_others_stop_for_good(_):
     n3.start()
     expect_equal(n3.read("cluster/k"), "old")
     n3.write("cluster/k", "new")
+    expect(calls.revision(n3.mount) > old + 1000, "the revision was not raised above those of the lost members")
+    expect_equal(n3.read("cluster/.keelfs/at/%d/k" % old), "old")
+    contains(n3.run("watch", "/k", "--rev", str(old + 20), status=5), "compacted")
     await_revocations(n3, 2)
     contains(n1.run("recover", "--yes", status=1), "n3 is running, and refuses this member")
     contains(n3.run("erase-history", "--yes"), "recovery-*.snapshot")
@@ -84,6 +88,7 @@ def a_survivor_continues_alone_and_the_others_stop_for_good(_):
     n1.run("leave", "--force")
     n1.join(n3, re.search(r"keelfs1-\S+", said)[0])
     expect_equal(n1.read("cluster/k"), "new")
+    expect_equal(calls.revision(n1.mount), calls.revision(n3.mount), "the revision of a new member")
     tap.wait_until(lambda: "two_members" in problems(n1)[1] and problems(n1)[0] == 0, 30, "the note on two members")
 
 
