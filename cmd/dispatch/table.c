@@ -12,6 +12,7 @@
 #include "cmd/deploy/commands.h"
 #include "cmd/discovery/commands.h"
 #include "cmd/dispatch/help.h"
+#include "cmd/election/lock_keeper.h"
 #include "cmd/enable/commands.h"
 #include "cmd/local/departure.h"
 #include "cmd/mount/commands.h"
@@ -822,6 +823,15 @@ static const struct ctl_command internal[] = {
      .example = "prepare keelfs.service",
      .connection = CTL_NO_CLUSTER,
      .run = ctl_guard,
+     .is_exact = true},
+    {.name = "lock-keeper",
+     .words = "MOUNT STATE-DIR",
+     .help = "Keep a stopped mount's locks while their holders run; the mount "
+             "runs this",
+     .example = "/cluster /var/lib/keelfs",
+     .is_long_running = true,
+     .run = ctl_lock_keeper,
+     .flags = ctl_lock_keeper_flags,
      .is_exact = true},
     {.name = "reporter",
      .help = "Watch this machine's services for 'keelfs status'; systemd runs "

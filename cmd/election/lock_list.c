@@ -5,12 +5,14 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "cmd/common/holder_log.h"
 #include "cmd/common/listing.h"
 #include "cmd/ctl/binary_data.h"
 #include "cmd/ctl/json_result.h"
 #include "cmd/ctl/past_events.h"
 #include "cmd/ctl/rpc.h"
 #include "cmd/discovery/commands.h"
+#include "cmd/local/local_machine.h"
 #include "cmd/local/short_author.h"
 #include "fs/lock/record.h"
 #include "lib/base/arena.h"
@@ -139,6 +141,28 @@ static int compare_claims(const void *left, const void *right)
     return 0;
 }
 
+/* The cluster does not know that a holder is paused or killed, and may be out
+ * of reach meanwhile. So this machine's are named first, on standard error. */
+static void warn_of_local_holders(void)
+{
+    char path[PATH_MAX];
+    struct machine m;
+    scoped_buf holders = {0};
+    machine_open(&m);
+    holder_log_read(settings_data_dir(&m, path), &holders);
+    if (machine_mount_state(&m, path)[0] != '\0') {
+        holder_log_read(path, &holders);
+    }
+    const struct logged_holder *all = (const void *)holders.data;
+    for (size_t i = 0; i < holders.size / sizeof *all; i++) {
+        ctl_warn("process %" PRIu32 " on this machine %s %" PRId64
+                 " s ago, because its lock on %s %s",
+                 all[i].process, all[i].is_ended ? "was ended" : "was paused",
+                 all[i].age_s, all[i].path,
+                 all[i].is_ended ? "was lost" : "cannot be renewed");
+    }
+}
+
 static void show(const struct claim *c, struct listing *table)
 {
     scoped_buf name = {0}, machine = {0}, lease = {0}, holder = {0};
@@ -171,6 +195,9 @@ int ctl_locks(const struct args *a)
     struct listing table = {
         .headings = {"NAME", "KIND", "STATE", "MACHINE", "OWNER"}};
     ctl_expect_arguments(a, 0, "locks takes no arguments");
+    if (!args_typed(a, "endpoints")) {
+        warn_of_local_holders();
+    }
     session_begin(a);
     add_file_locks();
     const char *why = "";

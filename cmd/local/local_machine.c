@@ -53,6 +53,24 @@ void machine_open(struct machine *m)
     m->has_systemd = file_exists(m->root, "run/systemd/system");
 }
 
+const char *machine_mount_state(const struct machine *m, char ret[PATH_MAX])
+{
+    const char *state = getenv("XDG_STATE_HOME"), *home = getenv("HOME");
+    if (m->state[0] != '\0') {
+        return path_join(m->state, "mount", ret);
+    }
+    if (m->root[0] == '\0' && state != NULL && state[0] == '/') {
+        return path_join(state, "keelfs", ret);
+    }
+    if (m->root[0] != '\0' || geteuid() == 0) {
+        return path_join(m->root, "var/lib/keelfs-mount", ret);
+    }
+    ret[0] = '\0';
+    return home != NULL && home[0] == '/'
+               ? path_join(home, ".local/state/keelfs", ret)
+               : ret;
+}
+
 void machine_check_prefix(const struct args *a)
 {
     if (args_given(a, "prefix") && !pki_is_prefix(args_text(a, "prefix"))) {

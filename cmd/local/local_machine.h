@@ -36,6 +36,10 @@ void machine_open(struct machine *m);
  * host name. */
 const char *machine_own_name(struct arena *arena);
 
+/* Returns `ret`: the state directory (cmd/common/state_dir.h) of this user's
+ * remote mounts, or "" if the user has no home. */
+const char *machine_mount_state(const struct machine *m, char ret[PATH_MAX]);
+
 /* Ends the process if --prefix is invalid. */
 void machine_check_prefix(const struct args *a);
 void machine_write(const char *dir, const char *name, mode_t mode,
@@ -68,6 +72,9 @@ void settings_read_file(const char *path, struct buf *all);
 /* Replaces the defaults in m->data and m->wal with the effective directories.
  */
 void settings_find_directories(struct machine *m);
+/* Returns `ret`: the member's data directory, as far as the settings show it.
+ */
+const char *settings_data_dir(const struct machine *m, char ret[PATH_MAX]);
 /* Returns the NAME=VALUE from /etc/default/keelfs or the unit's edits whose
  * name matches the extended pattern, or NULL. It is valid until the next call.
  */

@@ -168,6 +168,15 @@ static void resolve(const struct machine *m, const char *dir,
     }
 }
 
+const char *settings_data_dir(const struct machine *m, char ret[PATH_MAX])
+{
+    scoped_buf all = {0};
+    (void)settings_read(m, SETTINGS_EFFECTIVE, &all);
+    memcpy(ret, m->data, PATH_MAX);
+    resolve(m, fields_get(&all, "ETCD_DATA_DIR"), ret);
+    return ret;
+}
+
 void settings_find_directories(struct machine *m)
 {
     char data[PATH_MAX], wal[PATH_MAX];

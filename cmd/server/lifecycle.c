@@ -25,9 +25,11 @@
 
 #include "cmd/common/progress.h"
 #include "cmd/common/signals.h"
+#include "cmd/common/state_dir.h"
 #include "cmd/server/addresses.h"
 #include "cmd/server/failure.h"
 #include "cmd/server/fdstore.h"
+#include "cmd/server/keeper_start.h"
 #include "cmd/server/lifecycle_internal.h"
 #include "cmd/server/log_files.h"
 #include "cmd/server/mount_host.h"
@@ -157,6 +159,7 @@ static void open_mounts(struct server *s)
     s->host = host_of(metrics, s);
     s->host.warnings = warnings;
     s->fs_options.host = &s->host;
+    keeper_use_member(s->node, s->options);
     const enum status st =
         s->mounts != NULL
             ? mounts_serve(s->mounts, &fault)
@@ -335,6 +338,7 @@ static enum status start_node(struct server *s, struct fault *reterr)
     if (st != ST_OK) {
         return st;
     }
+    state_dir_use(options.data_dir);
     log_info("member '%s' started with its data in '%s'; waiting for a leader",
              options.name, options.data_dir);
     return ST_OK;
@@ -432,6 +436,12 @@ int lifecycle_run(const struct server_options *given,
         s.phase == PAUSING && (s.successor.pid != 0 || mounts_stay) &&
         s.exit_status == 0 && mounts_pause(s.mounts) == FS_QUIET;
     const bool hands_over = is_quiet && s.successor.pid != 0;
+    if (s.mounts != NULL) {
+        keeper_use_member(s.node, &o);
+    }
+    if (is_quiet && !hands_over) {
+        mounts_bridge_locks(s.mounts);
+    }
     if (is_quiet && mounts_hand_over(s.mounts, mounted, &fault) != ST_OK) {
         log_error("%s", fault.text);
     }

@@ -40,6 +40,9 @@ bool mounts_were_stale(const struct mounts *m);
 const char *mounts_trouble(const struct mounts *m);
 /* fs_pause() of all: how far the last one is. */
 enum fs_pause mounts_pause(struct mounts *m);
+/* Before a restart, starts the processes that keep the mounts' locks until the
+ * next process serves them. */
+void mounts_bridge_locks(struct mounts *m);
 /* When all are quiet; none is left here. */
 enum status mounts_hand_over(struct mounts *m, struct handover *to,
                              struct fault *reterr) MUST_USE;

@@ -117,7 +117,7 @@ void fs_listing_save(struct fs_carry *c, struct fs_listing *l);
 void fs_listing_load(struct fs_carry *c);
 void fs_locked_save(struct fs_carry *c, struct fs_locked *l);
 void fs_locked_load(struct fs_carry *c);
-/* Marks the loaded locks as lost, and with lost_locks=kill kills the holders.
+/* Marks the loaded locks as lost, and kills the holders as lost_locks says.
  */
 void fs_locks_lose_loaded(struct fs *fs);
 void fs_ops_touch(struct fs *fs);

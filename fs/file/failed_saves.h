@@ -17,6 +17,9 @@ enum status fs_save_missing(const struct fs *fs, const struct fs_node *n);
 bool fs_save_refuses_rename(struct fs_call *c, const struct fs_node *n);
 /* Whether the file has the size and checksum of the buffer's contents. */
 bool fs_writing_is_stored(const struct fs_writing *w);
+/* Call this before the buffer is freed or given up. If its save has failed, the
+ * data is queued for fs_take_unsaved(). */
+void fs_save_keep_data(struct fs_writing *w);
 /* Logs that writes to a control file were discarded. They are not counted. */
 void fs_failed_saves_log(struct fs *fs, const char *path, const char *why);
 void fs_failed_saves_free(struct fs *fs);

@@ -23,7 +23,7 @@
 /* One lock under which a change is made; an element of fs_fence.locks. */
 struct noted {
     uint64_t file;
-    int64_t revision; /* create revision of the lock record */
+    int64_t revision; /* fs_locked_tenure() */
     /* The process that took the lock, and the one that opened the file. */
     uint32_t process, opener;
     /* If the lock's holder had several files locked, this entry stands for all
@@ -238,7 +238,7 @@ static void note_holder(struct fs_fence *f, size_t count,
 {
     const struct fs_holding *last = fs_holding_at(h->holdings.prev);
     struct noted entry = {.file = last->file->number,
-                          .revision = last->file->create_revision,
+                          .revision = fs_locked_tenure(last->file),
                           .process = h->process,
                           .opener = h->opener};
     if (h->count > 1) {
@@ -290,7 +290,7 @@ static bool note_if_inherited(struct fs_fence *f, size_t count,
     if (has_inherited(s, &l->own, lock)) {
         note(f, count,
              &(struct noted){.file = l->number,
-                             .revision = l->create_revision,
+                             .revision = fs_locked_tenure(l),
                              .process = lock->process,
                              .opener = lock->opener});
     }
@@ -408,7 +408,7 @@ void fs_lock_note_file(struct fs_fence *f, const struct fs_locked *l)
         f->losses = l->fs->locks->losses;
     }
     note(f, count,
-         &(struct noted){.file = l->number, .revision = l->create_revision});
+         &(struct noted){.file = l->number, .revision = fs_locked_tenure(l)});
 }
 
 bool fs_lock_is_noted(const struct fs_fence *f, uint32_t holder)
@@ -429,7 +429,8 @@ static const struct fs_locked *
 still_locked(struct fs *fs, const struct noted *n, bool needs_all)
 {
     const struct fs_locked *l = fs_locked_find(fs, n->file);
-    if (l != NULL && (l->own.count == 0 || l->create_revision != n->revision)) {
+    if (l != NULL &&
+        (l->own.count == 0 || fs_locked_tenure(l) != n->revision)) {
         l = NULL;
     }
     if (n->count == 0 || (l != NULL && !needs_all)) {
@@ -461,14 +462,17 @@ enum fs_fence_state fs_lock_check(struct fs *fs, struct fs_fence *f)
     for (size_t i = 0; i < count; i++) {
         const struct fs_locked *l = still_locked(fs, &all[i], had_loss);
         held = l != NULL ? l : held;
-        f->is_lost |= l != NULL ? l->create_revision == f->refused : had_loss;
+        f->is_lost |= l != NULL ? l->create_revision == f->refused &&
+                                      !fs_locked_is_reclaiming(l)
+                                : had_loss;
     }
     if (f->is_lost || held == NULL) {
         return f->is_lost ? FS_FENCE_LOST : FS_FENCE_NONE;
     }
     fs_lock_key(held->number, locks->session, &f->key);
     f->revision = held->create_revision;
-    return !locks->loaded                 ? FS_FENCE_LOADING
+    return !locks->loaded || fs_locks_are_reclaiming(fs->locks)
+               ? FS_FENCE_LOADING
            : fs_lock_session_is_valid(fs) ? FS_FENCE_HELD
                                           : FS_FENCE_OVERDUE;
 }

@@ -1,13 +1,17 @@
 /* Collects the files whose locks were lost, for one line of the log. A lease
  * takes all its locks with it, so a line names as many files as fit. */
 
+#include <stdio.h>
+#include <string.h>
+
 #include "fs/core/path.h"
 #include "fs/lock/state.h"
 #include "lib/base/plural.h"
 #include "lib/base/text.h"
 
 #define INTERVAL_NS 2000000000LL /* between two lines */
-#define NAMES_SIZE  800          /* no name is added to a list of this size */
+#define EVENTS_MAX  100 /* of holders, until the mount's owner takes them */
+#define NAMES_SIZE  800 /* no name is added to a list of this size */
 
 /* The mount's owner asks for the line after every timer. */
 static void wake_owner(struct fs *fs, struct fs_timer *timer)
@@ -55,5 +59,30 @@ bool fs_take_lost_locks(struct fs *fs, bool is_final, struct buf *to)
     buf_clear(&log->names);
     log->omitted = 0;
     log->next_ns = fs->now_ns + INTERVAL_NS;
+    return true;
+}
+
+void fs_loss_log_holder(struct fs *fs, const struct fs_node *n,
+                        uint32_t process, bool is_ended)
+{
+    struct buf *events = &fs->locks->holder_events;
+    struct fs_holder_event e = {.is_ended = is_ended, .process = process};
+    scoped_buf path = {0};
+    if (events->size / sizeof e < EVENTS_MAX) {
+        fs_path_for_log(buf_bytes(&fs->prefix), fs_node_key(n), &path);
+        (void)snprintf(e.path, sizeof e.path, "%s", buf_text(&path));
+        buf_append(events, (struct bytes){(const uint8_t *)&e, sizeof e});
+    }
+}
+
+bool fs_next_holder_event(struct fs *fs, struct fs_holder_event *ret)
+{
+    struct buf *events = &fs->locks->holder_events;
+    if (events->size == 0) {
+        return false;
+    }
+    memcpy(ret, events->data, sizeof *ret);
+    events->size -= sizeof *ret;
+    memmove(events->data, events->data + sizeof *ret, events->size);
     return true;
 }

@@ -16,7 +16,9 @@
 
 #define FS_LOCKS_PREFIX     KV_LOCKS_PREFIX
 #define FS_LOCKS_PREFIX_END KV_LOCKS_END
-#define FS_LOCK_LINE_MAX    ((size_t)95) /* bytes for one lock or waiter */
+/* Holders are paused or killed this long before the lease can expire. */
+#define FS_LOCK_KILL_NS  1500000000LL
+#define FS_LOCK_LINE_MAX ((size_t)95) /* bytes for one lock or waiter */
 
 struct fs_lock_record {
     /* No other mount uses the file's locks. This mount grants them without the

@@ -67,6 +67,16 @@ static inline bool fs_lock_is_guard(const struct fs_lock *lock)
     return lock->kind == FS_LOCK_MAPPING && lock->owner == 0;
 }
 
+/* A mutex is an exclusive lock of a whole file. It may guard anything, so its
+ * holder may never get the EIO that reports its loss. Databases lock ranges. */
+static inline bool fs_lock_is_mutex(const struct fs_lock *lock)
+{
+    const bool is_whole = lock->kind == FS_LOCK_WHOLE ||
+                          (lock->kind == FS_LOCK_RANGE && lock->start == 0 &&
+                           lock->end == FS_LOCK_END);
+    return lock->exclusive && is_whole;
+}
+
 /* Returns a mapping lock that is not a guard, or NULL. */
 const struct fs_lock *fs_lock_table_mapping(const struct fs_lock_table *t);
 

@@ -263,7 +263,8 @@ class Node:
             need_root("allow_other")
         self.log_from = os.path.getsize(self.log) if os.path.exists(self.log) else 0
         with open(self.log, "ab") as out, open(os.devnull, "rb") as nothing:
-            self.process = Process(self.command(), stdin=nothing, stdout=out, stderr=out, cwd="/", preexec_fn=die_with_parent)
+            self.process = Process(self.command(), stdin=nothing, stdout=out, stderr=out, cwd="/", preexec_fn=die_with_parent,
+                                   env={**os.environ, "XDG_STATE_HOME": os.path.join(self.base, "state")})
         self.pid = None if self.wrap else self.process.pid
 
     def output(self):

@@ -144,6 +144,9 @@ static struct member *victim(struct sim *s)
 
 static void cause_trouble(struct sim *s, struct event *e)
 {
+    if (s->options.expiries) {
+        return;
+    }
     if (s->options.cut_ms > 0) { /* until the healing */
         for (uint32_t i = 0; i < s->members_count; i++) {
             network_isolate(s, &s->members[i]);
@@ -344,6 +347,8 @@ static void draw_profile(struct sim *s)
         *p = (struct profile){.timeout_ms = p->timeout_ms,
                               .calm_ns = p->calm_ns,
                               .lasts_ns = p->lasts_ns,
+                              .forgets = s->options.expiries &&
+                                         s->options.seed % 2 == 1,
                               .think_ns = 40 * MS,
                               .message_bytes_max = p->message_bytes_max,
                               .sound_disks = true};
@@ -393,25 +398,26 @@ void sim_vary(struct sim_options *o)
     o->changes |= o->bad_machines && o->members == 1;
 }
 
-void sim_name_replay(const struct sim_options *o, char ret[200])
+void sim_name_replay(const struct sim_options *o, char ret[256])
 {
     const char *basic = o->basic_faults ? " --basic-faults" : "";
     if (o->squalls) {
-        (void)snprintf(ret, 200, "./dev sim --squalls --seed %llu%s --trace",
+        (void)snprintf(ret, 256, "./dev sim --squalls --seed %llu%s --trace",
                        (unsigned long long)o->seed, basic);
         return;
     }
     (void)snprintf(
-        ret, 200,
+        ret, 256,
         "./dev sim --seed %llu --members %u --lessees %u "
-        "--stories %u --changes %d --cut %lld --exact%s%s%s%s%s%s%s --trace",
+        "--stories %u --changes %d --cut %lld --exact%s%s%s%s%s%s%s%s --trace",
         (unsigned long long)o->seed, o->members, o->lessees, o->stories,
         o->changes, (long long)o->cut_ms / 1000,
         o->handovers ? " --handovers" : "",
         o->read_leases ? " --read-leases" : "",
         o->lasting_stall ? " --lasting-stall" : "",
         o->bad_machines ? " --bad-machines" : "", o->edits ? " --edits" : "",
-        o->distant ? " --distant" : "", basic);
+        o->distant ? " --distant" : "", o->expiries ? " --expiries" : "",
+        basic);
 }
 
 void sim_run(const struct sim_options *options, struct sim_report *ret)

@@ -30,7 +30,8 @@ struct sim_options {
     bool bad_machines;  /* stores are damaged, and disks emptied */
     bool edits;         /* stories edit files, and clients retry writes */
     bool distant;       /* members pace and pipeline writes (distance.c) */
-    int64_t cut_ms;    /* if not 0, the only fault: all links are cut so long */
+    int64_t cut_ms; /* if not 0, the only fault: all links are cut so long */
+    bool expiries;  /* with cut_ms: instead, stories cut off holders of locks */
     int64_t faults_ms; /* length of the safety phase, virtual */
     int64_t healed_ms; /* and of the phase that must make progress */
     FILE *trace;       /* NULL: none; else one line an event */
@@ -51,8 +52,9 @@ struct sim_report {
     uint64_t faults[SIM_FAULTS]; /* how often each kind struck */
     uint64_t renewals, leases_ended;
     uint64_t locks_held, fenced_writes;
-    uint64_t stories;      /* told to their end, without trouble */
-    uint64_t edits;        /* whose result was read back */
+    uint64_t stories;                /* told to their end, without trouble */
+    uint64_t reclaims, replacements; /* of holders whose locks had expired */
+    uint64_t edits;                  /* whose result was read back */
     uint64_t late_appends; /* whose close failed, and that had to arrive */
     int64_t virtual_ms;
     char failure[512]; /* empty: all promises held */
@@ -71,6 +73,6 @@ void sim_vary(struct sim_options *o);
 void sim_run(const struct sim_options *options, struct sim_report *ret);
 
 /* The command that runs it again, and shows every event. */
-void sim_name_replay(const struct sim_options *o, char ret[200]);
+void sim_name_replay(const struct sim_options *o, char ret[256]);
 
 #endif

@@ -53,7 +53,7 @@ static void keep(const char *path, const struct sim_options *o,
 static void report_failure(const struct sim_options *o,
                            const struct sim_report *r)
 {
-    char replay[200];
+    char replay[256];
     sim_name_replay(o, replay);
     (void)printf("seed %llu with %u members FAILED: %s\nreplay: %s\n",
                  (unsigned long long)o->seed, o->members, r->failure, replay);
@@ -74,6 +74,7 @@ int main(int argc, char **argv)
         {"lasting-stall", no_argument, NULL, 'd'},
         {"bad-machines", no_argument, NULL, 'a'},
         {"cut", required_argument, NULL, 'u'},
+        {"expiries", no_argument, NULL, 'X'},
         {"edits", no_argument, NULL, 'e'},
         {"distant", no_argument, NULL, 'D'},
         {"exact", no_argument, NULL, 'x'},
@@ -90,6 +91,7 @@ int main(int argc, char **argv)
     bool basic_faults = false, lasting_stall = false, exact = false;
     bool bad_machines = false, edits = false, distant = false;
     int64_t cut_ms = 0;
+    bool expiries = false;
     const char *kept = NULL;
     int flag;
     while ((flag = getopt_long(argc, argv, "", flags, NULL)) != -1) {
@@ -130,6 +132,9 @@ int main(int argc, char **argv)
             break;
         case 'e':
             edits = true;
+            break;
+        case 'X':
+            expiries = true;
             break;
         case 'D':
             distant = true;
@@ -181,6 +186,7 @@ int main(int argc, char **argv)
             .edits = edits,
             .distant = distant,
             .cut_ms = cut_ms,
+            .expiries = expiries,
             .faults_ms = 30000,
             .healed_ms = 10000};
         struct sim_report r;

@@ -18,7 +18,7 @@ static void run_options(const struct sim_options *o, struct sim_report *ret)
 {
     sim_run(o, ret);
     if (ret->failure[0] != '\0') {
-        char replay[200];
+        char replay[256];
         sim_name_replay(o, replay);
         fail_msg("%s; replay: %s", ret->failure, replay);
     }
@@ -278,6 +278,25 @@ TEST(sim, closed_files_outlast_a_cut)
         late_appends += r.late_appends;
     }
     EXPECT(late_appends > 0);
+}
+
+/* Danger: a mount takes an expired lock again although another has had it, as
+ * when a compaction has hidden that. */
+TEST(sim, an_expired_lock_is_taken_again_only_if_nobody_had_it)
+{
+    uint64_t reclaims = 0, replacements = 0;
+    for (uint64_t i = 0;
+         i < 2 || ((reclaims == 0 || replacements == 0) && i < 10); i++) {
+        struct sim_options o = options_of(1 + i, 3);
+        struct sim_report r;
+        o.cut_ms = 90000;
+        o.expiries = true;
+        o.stories = 1;
+        run_options(&o, &r);
+        reclaims += r.reclaims;
+        replacements += r.replacements;
+    }
+    EXPECT(reclaims > 0 && replacements > 0);
 }
 
 /* Danger: a stalled leader answers no renewal, and the leases expire. */

@@ -481,6 +481,74 @@ static void counts(struct story *t)
     }
 }
 
+/* Returns true if a program on another member has got the lock, and has
+ * incremented the counter. */
+static bool replaces_holder(struct story *t, const struct member *cut,
+                            const char *path)
+{
+    uint64_t number;
+    struct program *p = enters(t, false);
+    while (program_member(p) == cut) {
+        (void)exits(t, p, false);
+        p = enters(t, false);
+    }
+    const int fd = sees(t, p, path, true) ? program_open(p, path, O_RDWR) : -1;
+    const bool has_lock =
+        fd >= 0 && program_lock(p, fd, LOCK_FLOCK, true, 5000 * MS) == 0;
+    if (has_lock) {
+        (void)counts_one(t, p, fd, 0, &number);
+    }
+    (void)exits(t, p, false);
+    program_sleep(t->cast[t->cast_count - 1], 4000 * MS); /* for a compaction */
+    return has_lock;
+}
+
+/* A holder is cut off until its lock has expired. It may continue only if
+ * nobody has had the lock meanwhile (fs-L13). A simulated program cannot be
+ * paused, so it sleeps, sometimes with unpublished writes. */
+static void outlasts_an_expiry(struct story *t)
+{
+    struct sim *s = t->all->sim;
+    uint8_t value[VALUE_SIZE_MAX];
+    uint64_t number;
+    const char *path = counters[0];
+    struct program *p = enters(t, true);
+    const struct member *m = program_member(p);
+    const int fd = program_open(p, path, O_RDWR | O_CREAT);
+    if (s->now_ns + 30000 * MS > s->options.faults_ms * MS ||
+        !succeeded(t, "opens a counter", fd) ||
+        program_sync(p, fd) != 0 || /* a former holder's save may have failed */
+        !succeeded(t, "locks",
+                   program_lock(p, fd, LOCK_FLOCK, true, 20000 * MS)) ||
+        !reads_on(t, p, fd, &number)) {
+        program_sleep(p, 1000 * MS);
+        return;
+    }
+    const struct bytes next = value_of(
+        ((step_of(number) + 1) << 32) + (++t->all->numbers << 4) + 1, value);
+    const bool writes_early = below(t, 2) == 0;
+    program_seek(p, fd, 0);
+    if (writes_early &&
+        (program_truncate(p, fd, 0) != 0 || program_write(p, fd, next) < 0)) {
+        return;
+    }
+    network_isolate(s, m);
+    program_sleep(p, 19000 * MS);
+    const bool is_replaced = below(t, 2) == 0 && replaces_holder(t, m, path);
+    network_heal(s);
+    program_sleep(p, (int64_t)below(t, 5000) * MS);
+    const bool has_written =
+        (writes_early || (program_truncate(p, fd, 0) == 0 &&
+                          program_write(p, fd, next) >= 0)) &&
+        program_sync(p, fd) == 0;
+    if (has_written && is_replaced && !writes_early) {
+        fail(t, path, "a holder that was replaced has written");
+    }
+    s->report->reclaims += has_written && !writes_early;
+    s->report->replacements += is_replaced;
+    program_sleep(p, 3000 * MS);
+}
+
 /* Several stories create, fill, rename and remove the same directory. Every
  * file that was closed must survive, wherever its directory has moved. */
 static void meets_others(struct story *t)
@@ -636,12 +704,13 @@ static void tell(struct story *t)
     struct program *first = enters(t, true);
     (void)snprintf(t->place, sizeof t->place, "tree/%llu",
                    (unsigned long long)++t->all->told);
-    t->title = all[which].title;
+    const bool expires = t->all->sim->options.expiries;
+    t->title = expires ? "outlasts an expiry" : all[which].title;
     t->troubled = false;
     const int made = program_mkdir(first, "tree");
     if ((made == -EEXIST || succeeded(t, "makes a directory", made)) &&
         succeeded(t, "makes a directory", program_mkdir(first, t->place))) {
-        all[which].tell(t);
+        (expires ? outlasts_an_expiry : all[which].tell)(t);
     }
     t->all->sim->report->stories += !t->troubled;
     while (t->cast_count > 0) {

@@ -80,7 +80,7 @@ def faults(c, chance, end: float) -> None:
 def counters_are_exact_while_nodes_die_sleep_and_are_alone(base):
     tap.note("seed %d" % tap.SEED)
     chance = random.Random(tap.SEED)
-    with cluster.Cluster(base) as c:
+    with cluster.Cluster(base, options=dict.fromkeys((1, 2, 3), "lost_locks=error")) as c:
         kinds = ("flock", "fcntl")
         for kind in kinds:
             calls.put("%s/%s" % (c.members[0].root, kind), b"0\n")
@@ -142,7 +142,7 @@ def a_dead_node_s_lock_is_others_when_its_lease_has_ended(base):
 @test(limit=120)
 def who_lost_the_lock_changes_nothing(base):
     """The holder's member was paused for too long, so its write would undo the new holder's work."""
-    with cluster.Cluster(base, options=cluster.patient()) as c:
+    with cluster.Cluster(base, options=dict.fromkeys((1, 2, 3), "timeout=60s,lost_locks=error")) as c:
         _, (sleeper, other) = c.followers()
         calls.put(other.root + "/data", b"0")
         gate, opens = os.pipe()

@@ -30,6 +30,7 @@ setfattr -n user.round -v N data
 setfattr -n user.keelfs.ttl -v 600 leasedN
 printf '\\nput /app/txn N\\n\\n\\n' | dd of=../.keelfs/txn conv=fsync status=none""".splitlines()
 KEELFS_ONLY = ["ln -s data symlinkN"]
+RUNS_ON = rig.PATIENT + ",lost_locks=error"  # by default, these holders would be killed
 
 
 def snapshot(directory):
@@ -112,7 +113,7 @@ def client_of(server, *login):
 
 def member(base, options=""):
     os.chmod(base, 0o755)
-    server = Server(base=base, arguments=["--bcrypt-cost", "4", "--mount-options", rig.PATIENT + options])
+    server = Server(base=base, arguments=["--bcrypt-cost", "4", "--mount-options", RUNS_ON + options])
     server.mounts = [os.path.join(base, "m")]
     os.mkdir(server.mounts[0])
     return server
@@ -129,7 +130,7 @@ def on_member(base, options, changes, **more):
 
 def on_remote_mount(base, kind, changes):
     server = Server(base=base, kind=kind)
-    mount = Remote(base, server.endpoint, mount_options=rig.PATIENT)
+    mount = Remote(base, server.endpoint, mount_options=RUNS_ON)
     try:
         server.start()
         mount.start()

@@ -16,6 +16,8 @@ from harness.mapper import PAGE, Program, need_shared_mappings, wait_until_unmap
 from harness.mapping_faults import SMALL_STORE, ctl, end_leases, full_store, member, new_file, served
 from harness.tap import expect, expect_equal, test
 
+RUNS_ON = rig.PATIENT + ",lost_locks=error"  # for programs that lose an exclusive lock of a whole file
+
 
 def until_pages_are_lost(scenario):
     """The kernel may write a page back at any time. The scenario returns False if that came before its fault."""
@@ -256,7 +258,7 @@ def a_downgrade_fails_if_it_cannot_publish(base):
 
 @test(limit=120)
 def a_former_holders_mapping_cannot_change_the_next_holders_pages(base):
-    with member(base) as node:
+    with member(base, RUNS_ON) as node:
         for crashes in (False, True):
             path = new_file(node.mounts[0])
             with Program(path) as former, Program(path) as p:
@@ -275,7 +277,7 @@ def a_former_holders_mapping_cannot_change_the_next_holders_pages(base):
 
 @test(limit=120)
 def a_crash_does_not_let_a_program_join_outdated_shared_memory(base):
-    with member(base) as node, Program(new_file(node.mounts[0])) as p, Program(node.mounts[0] + "/f") as q:
+    with member(base, RUNS_ON) as node, Program(new_file(node.mounts[0])) as p, Program(node.mounts[0] + "/f") as q:
         first = "m = shared(); fcntl.lockf(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)"
         p(first + "; m[:1] = b'a'")
         with served(remote.Remote(base + "/remote", node.endpoint, "m", rig.PATIENT)) as client:
@@ -289,8 +291,8 @@ def a_crash_does_not_let_a_program_join_outdated_shared_memory(base):
 @test(limit=120, soak="the lease must end while a non-blocking request waits")
 def an_earlier_waiter_does_not_make_shared_memory_look_initialized(base):
     first = "fcntl.lockf(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)"
-    with member(base, mounts=("a", "b")) as node, \
-            served(remote.Remote(base + "/remote", node.endpoint, "m", rig.PATIENT)) as slow:
+    with member(base, RUNS_ON, mounts=("a", "b")) as node, \
+            served(remote.Remote(base + "/remote", node.endpoint, "m", RUNS_ON)) as slow:
         a, b = node.mounts
         with Program(new_file(a)) as dead, Program(slow.root + "/f") as earlier, Program(b + "/f") as p:
             dead("m = shared(); %s; m[:1] = b'a'; m.flush(); fcntl.lockf(fd, fcntl.LOCK_SH)" % first)

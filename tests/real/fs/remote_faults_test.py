@@ -71,7 +71,8 @@ def locks_survive_a_silence_of_ten_seconds(base):
     with contextlib.ExitStack() as stack:
         server = stack.enter_context(contextlib.closing(Server(base)))
         server.start()
-        mounts = [stack.enter_context(contextlib.closing(Remote(base, server.endpoint, name))) for name in "abcd"]
+        mounts = [stack.enter_context(contextlib.closing(Remote(base, server.endpoint, name, "lost_locks=error")))
+                  for name in "abcd"]
         files = []
         for mount in mounts:
             mount.start()

@@ -216,7 +216,7 @@ def survive_a_crash(service):
     expect_equal(sorted(os.listdir(listing)), ["edited", "guarded", "lock", "log", "read", "synced"])
 
     locked = os.open(root + "/lock", os.O_RDWR)
-    fcntl.flock(locked, fcntl.LOCK_EX)
+    fcntl.flock(locked, fcntl.LOCK_SH)  # the holder of an exclusive lock would be killed
     service.restart(SIGKILL)
     expect_equal([errno_of(os.read, locked, 1), errno_of(os.write, locked, b"x"),
                   errno_of(put, root + "/guarded", b"without the lock")], ["EIO"] * 3, "calls under a lost lock")

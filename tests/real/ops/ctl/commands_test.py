@@ -166,9 +166,10 @@ def no_command_ignores_its_endpoints(_):
              "init": ["x"], "share": [], "sharing": [], "disable": [],  # their examples would change the host
              "restore": [], "make-mirror": [nowhere], "deploy": ["app", "--status", "--command-timeout=1s"],
              "render": ["/a/", "--to=f", "--each={name}", "--once", "--command-timeout=1s"]}
-    # The server refuses the flag. The tests of the agents, enable and register give it. Only systemd runs `leader`.
+    # The server refuses the flag. The tests of the agents, enable and register give it. Only systemd runs `leader`,
+    # and only a mount `lock-keeper`.
     names = [name for name in all_commands()
-             if name not in ("server", "register", "leader", "enable") and not name.startswith("agent ")]
+             if name not in ("server", "register", "leader", "lock-keeper", "enable") and not name.startswith("agent ")]
 
     def attempt(name):
         example = shlex.split(help_of(*name.split()).splitlines()[0])[2 + len(name.split()):]

@@ -52,7 +52,7 @@ def a_command_is_paused_before_its_successor_runs_and_then_killed(base):
         site.hold("--ttl=5")
         site.cable.cut()
         site.run("lock", "l", "true")
-        expect_equal(site.job.state(), "paused")
+        site.job.is_paused_by_now()
         steps = site.job.steps()
         site.cable.mend()
         expect_equal([site.holder.wait(), site.job.state(), site.job.steps(), site.job.is_done()], [1, "ended", steps, False])

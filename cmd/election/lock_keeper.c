@@ -1,0 +1,301 @@
+/* `keelfs lock-keeper` keeps the file locks of a mount that has stopped, for as
+ * long as their holders run (fs-L14). It renews the locks' lease, and pauses
+ * the holders if it cannot, as the mount would. cmd/server/keeper_start.c
+ * starts it.
+ *
+ *     BRIDGING -> RELIEVED   the next process serves the mount
+ *              -> KEEPING    the mount has ended after all */
+
+#include "cmd/election/lock_keeper.h"
+
+#include <errno.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/prctl.h>
+#include <sys/statfs.h>
+#include <unistd.h>
+
+#include "cmd/common/holder_log.h"
+#include "cmd/common/job.h"
+#include "cmd/common/state_dir.h"
+#include "cmd/ctl/message.h"
+#include "cmd/service/lease_keeper.h"
+#include "fs/lock/kept.h"
+#include "fs/lock/record.h"
+#include "lib/base/file.h"
+#include "lib/base/offline.h"
+#include "lib/base/text.h"
+
+#define TICK_NS (100 * MS_NS)
+/* Between two rounds of pausing: at first, and when they found nobody new. */
+#define ROUND_NS   (250 * MS_NS)
+#define SETTLED_NS (2 * SECOND_NS)
+#define OVERDUE_NS (4 * SECOND_NS)
+#define RETRY_NS   SECOND_NS
+#define REQUEST_MS 3000
+
+const struct ctl_flag ctl_lock_keeper_flags[] = {
+    {"restart", 0, CTL_BOOL, "false", "End when the mount is served again"},
+    {"vital", 0, CTL_BOOL, "false",
+     "Assume that no lease runs while the member in STATE-DIR is stopped"},
+    {0},
+};
+
+enum record { RECORD_OF_MOUNT, RECORD_LISTS_HOLDERS, RECORD_DELETED };
+
+static struct {
+    struct fs_kept locks;
+    enum record *records; /* for each file */
+    enum status refusal;  /* the last one of a write that was reported */
+    /* Only its owner may name a lease in a record, and a member's belongs to no
+     * user. Root may keep the lease instead, which other users may not. */
+    bool keeps_lease;
+    const char *mount;
+    bool is_vital;
+    enum { BRIDGING, RELIEVED, KEEPING } state;
+    struct offload probe; /* while BRIDGING */
+    bool is_served;       /* its result */
+
+    struct service service;
+    struct lease_keeper lease;
+    struct loop_timer *tick;
+    /* By job_now_ns(). */
+    int64_t pause_ns, tick_ns, round_ns, search_ns;
+} keeper;
+
+/* --- the holders --- */
+
+static void report(const char *path, uint32_t process, bool is_ended)
+{
+    holder_log_add(keeper.mount, path, process, is_ended);
+}
+
+static bool has_holders(void)
+{
+    for (size_t i = 0; i < keeper.locks.count; i++) {
+        if (keeper.locks.files[i].holders.count > 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Reads the process ID, because a test of the lock could fail a start. */
+static bool is_member_running(void)
+{
+    scoped_buf text = {0};
+    char process[32];
+    if (file_read(state_dir_path(), "wal/LOCK", &text, NULL) != ST_OK) {
+        return true;
+    }
+    (void)snprintf(process, sizeof process, "/proc/%ld",
+                   strtol(buf_text(&text), NULL, 10));
+    /* A zombie has no pages. */
+    return file_read(process, "statm", &text, NULL) == ST_OK &&
+           strtol(buf_text(&text), NULL, 10) != 0;
+}
+
+static void postpone_pause(int64_t ns)
+{
+    keeper.pause_ns = ns > keeper.pause_ns ? ns : keeper.pause_ns;
+}
+
+static void check_deadline(int64_t now_ns, bool is_overdue)
+{
+    const bool is_paused = keeper.locks.paused.count > 0;
+    if (keeper.is_vital && !is_member_running()) {
+        keeper.pause_ns += now_ns - keeper.tick_ns;
+    }
+    if (is_overdue && !is_paused && offline_on_purpose()) {
+        postpone_pause(now_ns + OFFLINE_GRACE_NS);
+    }
+    if (now_ns < keeper.pause_ns) {
+        fs_paused_resume(&keeper.locks.paused);
+    } else if (now_ns >= keeper.round_ns || !is_paused) {
+        const size_t before = keeper.locks.paused.count;
+        fs_kept_pause(&keeper.locks);
+        keeper.round_ns =
+            now_ns +
+            (keeper.locks.paused.count > before ? ROUND_NS : SETTLED_NS);
+    }
+}
+
+static void on_tick(void *arg)
+{
+    const int64_t now_ns = job_now_ns();
+    const bool is_overdue = now_ns - keeper.lease.confirmed_ns > OVERDUE_NS;
+    /* Paused holders pass no descriptor on, so one more search is enough. */
+    const bool searches = is_overdue && keeper.search_ns <= keeper.pause_ns &&
+                          now_ns - keeper.search_ns > OVERDUE_NS;
+    bool has_losses = false;
+    (void)arg;
+    keeper.search_ns = searches ? now_ns : keeper.search_ns;
+    fs_kept_follow(&keeper.locks, searches);
+    for (size_t i = 0; i < keeper.locks.count; i++) {
+        const struct fs_kept_file *f = &keeper.locks.files[i];
+        has_losses |= f->is_lost && f->holders.count > 0;
+    }
+    if (!has_losses || now_ns >= keeper.pause_ns) {
+        check_deadline(now_ns, is_overdue);
+    }
+    if (keeper.state == BRIDGING && !offload_is_busy(&keeper.probe)) {
+        keeper.state = keeper.is_served ? RELIEVED : KEEPING;
+    }
+    keeper.tick_ns = now_ns;
+    loop_timer_at(keeper.tick, loop_now_ns() + TICK_NS);
+    loop_stop(keeper.service.loop);
+}
+
+/* Waits until the next process answers, or the mount ends. */
+static void probe_mount(struct offload *job)
+{
+    struct statfs unused;
+    (void)job;
+    keeper.is_served =
+        fstatfs(FS_KEPT_ROOT_FD, &unused) == 0 ||
+        (errno != ENOTCONN && errno != ECONNABORTED && errno != EBADF);
+}
+
+/* --- the lease and the records --- */
+
+static void on_renewal(struct lease_keeper *k, enum status st)
+{
+    const int64_t ends_ns = k->confirmed_ns + keeper.locks.lasts_ns;
+    /* Without the right to renew it, nobody will ever continue the holders. */
+    const bool is_refused = (st == ST_DENIED || st == ST_USER_EMPTY) &&
+                            job_now_ns() > keeper.pause_ns + FS_LOCK_KILL_NS;
+    if (st == ST_OK) {
+        postpone_pause(ends_ns - FS_LOCK_KILL_NS);
+    } else if (st == ST_LEASE_NOT_FOUND || is_refused) {
+        for (size_t i = 0; i < keeper.locks.count; i++) {
+            keeper.locks.files[i].is_lost = true;
+        }
+    }
+}
+
+/* Makes the record list the holders, or deletes it if there are none. */
+static enum status write_record(size_t index)
+{
+    struct fs_kept_file *f = &keeper.locks.files[index];
+    const bool is_held = f->holders.count > 0;
+    const enum record wanted = is_held ? RECORD_LISTS_HOLDERS : RECORD_DELETED;
+    if (f->is_lost || keeper.records[index] == wanted) {
+        return ST_OK;
+    }
+    const struct kv_keys key = {.key = buf_bytes(&f->key)};
+    const struct kv_compare exists = {
+        .keys = key, .target = KV_COMPARE_MOD, .result = KV_COMPARE_GREATER};
+    const struct kv_op put = {
+        .type = KV_OP_PUT,
+        .put = {.key = key.key,
+                .value = buf_bytes(&f->record),
+                .lease = keeper.keeps_lease ? 0 : keeper.locks.lease,
+                .keep_lease = keeper.keeps_lease}};
+    const struct kv_op delete = {.type = KV_OP_DELETE_RANGE,
+                                 .delete_range.keys = key};
+    scoped_arena arena = {0};
+    struct response r;
+    struct fault why;
+    const enum status st =
+        service_write(&keeper.service,
+                      (struct kv_txn_spec){.compares = &exists,
+                                           .compares_count = 1,
+                                           .success = is_held ? &put : &delete,
+                                           .success_count = 1},
+                      &arena, &r, &why);
+    if (st == ST_OK) {
+        keeper.records[index] = wanted;
+        f->is_lost |= is_held && !r.succeeded;
+    } else if (st == ST_DENIED && is_held && !keeper.keeps_lease) {
+        keeper.keeps_lease = true;
+        return write_record(index);
+    } else if (st != keeper.refusal) {
+        keeper.refusal = st;
+        ctl_warn("cannot update a lock's record: %s", why.text);
+    }
+    return st;
+}
+
+static bool is_done(void)
+{
+    return !has_holders() ||
+           (keeper.state == RELIEVED && keeper.locks.paused.count == 0);
+}
+
+static void keep(void)
+{
+    for (int64_t retry_ns = 0; !is_done();) {
+        for (size_t i = 0; keeper.state == KEEPING && !is_done() &&
+                           i < keeper.locks.count && loop_now_ns() >= retry_ns;
+             i++) {
+            if (write_record(i) != ST_OK) {
+                retry_ns = loop_now_ns() + RETRY_NS;
+            }
+        }
+        service_wait(&keeper.service, NEVER_NS);
+    }
+    fs_paused_resume(&keeper.locks.paused); /* what ended holders have left */
+    if (keeper.state == KEEPING) {
+        (void)!lease_keeper_revoke(&keeper.lease,
+                                   NULL); /* or else it expires */
+    } else {
+        lease_keeper_stop(&keeper.lease);
+    }
+}
+
+static void read_locks(void)
+{
+    scoped_buf input = {0};
+    if (isatty(STDIN_FILENO) ||
+        file_read_rest(STDIN_FILENO, &input, SIZE_MAX) != 0 ||
+        !fs_kept_read(buf_bytes(&input), &keeper.locks)) {
+        ctl_fail(CTL_BAD_ARGS, "only a mount that stops can run this command");
+    }
+    keeper.locks.report = report;
+    keeper.records = xcalloc(keeper.locks.count + 1, sizeof *keeper.records);
+}
+
+int ctl_lock_keeper(const struct args *a)
+{
+    struct fault why;
+    ctl_expect_arguments(a, 2, "usage: keelfs lock-keeper MOUNT STATE-DIR");
+    read_locks();
+    (void)prctl(PR_SET_NAME,
+                "lock-keeper");      /* it must survive `pkill keelfs` */
+    (void)prctl(PR_SET_DUMPABLE, 0); /* it may have a password */
+    keeper.mount = a->words[0];
+    state_dir_use(a->words[1]);
+    keeper.is_vital = args_bool(a, "vital");
+    keeper.state = args_bool(a, "restart") ? BRIDGING : KEEPING;
+    keeper.tick_ns = job_now_ns();
+    keeper.pause_ns =
+        keeper.locks.renewed_ns + keeper.locks.lasts_ns - FS_LOCK_KILL_NS;
+    if (keeper.locks.was_paused) {
+        fs_kept_pause(&keeper.locks);
+    }
+    service_open(&keeper.service, a, NULL,
+                 (struct client_options){.request_ms = REQUEST_MS});
+    keeper.service.timeout_ms = REQUEST_MS;
+    /* At a shutdown, the holders get the same signal, and need their locks. */
+    static const int ignored[] = {SIGTERM, SIGINT, SIGHUP, SIGPIPE};
+    for (size_t i = 0; i < count_of(ignored); i++) {
+        (void)signal(ignored[i], SIG_IGN);
+    }
+    if (keeper.state == BRIDGING) {
+        offload_start(&keeper.probe, probe_mount);
+    }
+    keeper.lease =
+        (struct lease_keeper){.service = &keeper.service,
+                              .period_ns = SECOND_NS,
+                              .timeout_ms = REQUEST_MS,
+                              .on_renewal = on_renewal,
+                              .id = keeper.locks.lease,
+                              .confirmed_ns = keeper.locks.renewed_ns};
+    ctl_check(lease_keeper_start(&keeper.lease, &why), &why);
+    keeper.tick = loop_timer_new(keeper.service.loop, on_tick, NULL);
+    loop_timer_at(keeper.tick, loop_now_ns());
+    keep();
+    state_dir_finish();
+    _exit(0); /* the probe may still wait for the mount */
+}

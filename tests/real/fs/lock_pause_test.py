@@ -1,0 +1,289 @@
+#!/usr/bin/env python3
+"""With default options, a job under `flock` never runs beside its successor, and survives if it has none. A lock lasts 14 s,
+so each test covers several kinds of mount at once."""
+
+import contextlib
+import fcntl
+import json
+import os
+import signal
+import subprocess
+import sys
+
+from harness import calls, cluster, rig, tap
+from harness.cable import Cable
+from harness.joined import machines
+from harness.locks import Job, own_interface, refused
+from harness.remote import Remote, Server, run
+from harness.service import Service
+from harness.tap import expect, expect_equal, test
+
+NEEDS = ("flock",)
+
+
+class Holder(Job):
+    """A job under `flock`, which has begun."""
+
+    def __init__(self, base, lock, *flags, wrap=()):
+        super().__init__("%s/job-%s" % (base, lock.replace("/", "-")[len(base):]))
+        self.lock = lock
+        self.process = subprocess.Popen([*wrap, "flock", *flags, lock, *self.words], stdin=subprocess.DEVNULL)
+        self.works()
+
+    def finishes(self):
+        self.works()
+        self.end()
+        expect_equal([self.process.wait(), self.is_done()], [0, True], "the end of " + self.lock)
+
+    def is_killed(self, steps=None):
+        expect_equal(self.process.wait(), -signal.SIGKILL, "the status of " + self.lock)
+        self.becomes("ended")
+        expect(not self.is_done() and steps in (None, self.steps()), "the holder of %s has run on" % self.lock)
+
+
+def is_free(path):
+    with open(path, "a") as file:
+        return not refused(fcntl.flock, file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+
+
+def take(path):
+    with open(path, "a") as file:
+        fcntl.flock(file, fcntl.LOCK_EX)
+
+
+def ctl(server, *words):
+    done = run("--endpoints", server.endpoint, "--command-timeout=60s", *words)
+    expect_equal(done.returncode, 0, done.stderr)
+    return done.stdout
+
+
+class Site:
+    """A server with a mount that stays connected, and mounts of /app behind a cable."""
+
+    def __init__(self, stack, base, kind="keelfs"):
+        self.stack, self.base = stack, rig.directory(base)
+        self.server = self.start(Server(self.base, kind))
+        self.cable = Cable(self.server.port)
+        self.near = self.start(Remote(self.base, self.server.endpoint, "near", rig.PATIENT)).root + "/app"
+        os.mkdir(self.near)
+
+    def start(self, node):
+        self.stack.enter_context(contextlib.closing(node)).start()
+        return node
+
+    def far(self, name, has_prefix=False):
+        """Returns the mount, with the attribute `app`."""
+        mount = self.start(Remote(self.base, self.cable.endpoint, name, rig.PATIENT + ",prefix=/app/" * has_prefix))
+        mount.app = mount.root + "/app" * (not has_prefix)
+        return mount
+
+    def hold(self, mount, name, *flags, **more):
+        calls.put("%s/%s" % (self.near, name), b"")
+        return Holder(self.base, "%s/%s" % (mount.app, name), *flags, **more)
+
+    def await_expiry(self):
+        tap.wait_until(lambda: not ctl(self.server, "lease", "list").splitlines()[1:], 60, "the end of the leases", pause=0.5)
+
+    def compact(self):
+        revision = json.loads(ctl(self.server, "put", "/other", "1", "-w", "json"))["header"]["revision"]
+        ctl(self.server, "compaction", str(revision))
+
+
+def cut_off_holders(stack, base):
+    """Returns (site, holder) for a whole mount, one of a prefix, and one of stock etcd."""
+    ours, etcd = Site(stack, base), Site(stack, base, "etcd")
+    all_ = [(ours, ours.hold(ours.far("whole"), "a")), (ours, ours.hold(ours.far("prefix", True), "b")),
+            (etcd, etcd.hold(etcd.far("plain"), "c"))]
+    return (ours, etcd), all_
+
+
+@test(limit=120, needs=(*NEEDS, "etcd"))
+def a_holder_is_paused_before_its_successor_runs_and_then_killed(base):
+    with contextlib.ExitStack() as stack:
+        sites, holders = cut_off_holders(stack, base)
+        hidden = Site(stack, base)
+        holders.append((hidden, hidden.hold(hidden.far("compacted"), "d")))
+        reader = hidden.hold(hidden.far("shared"), "e", "--shared")
+        for site in (*sites, hidden):
+            site.cable.cut()
+        steps = []
+        for site, holder in holders:
+            take(site.near + holder.lock[-2:])
+            holder.is_paused_by_now()
+            steps.append(holder.steps())
+        hidden.await_expiry()
+        hidden.compact()  # no trace of the successor is left
+        for site in (*sites, hidden):
+            site.cable.mend()
+        for (_, holder), before in zip(holders, steps):
+            holder.is_killed(before)
+        reader.finishes()
+
+
+@test(limit=120, needs=(*NEEDS, "etcd"))
+def a_holder_continues_if_nobody_has_asked_for_its_lock(base):
+    with contextlib.ExitStack() as stack:
+        sites, holders = cut_off_holders(stack, base)
+        for site in sites:
+            site.cable.cut()
+        for site in sites:
+            site.await_expiry()
+        expect_equal([holder.state() for _, holder in holders], ["paused"] * 3)
+        for site in sites:
+            site.cable.mend()
+        for site, holder in holders:
+            holder.works()
+            expect(not is_free(site.near + holder.lock[-2:]), "the lock of %s was not taken again" % holder.lock)
+            holder.finishes()
+
+
+@test(limit=120, needs=NEEDS)
+def a_holder_outlasts_a_lost_quorum_and_a_reload_and_its_parent_sees_no_stop(base):
+    with cluster.Cluster(base, options={n: rig.PATIENT for n in (1, 2, 3)}) as c:
+        leader, (kept, reloaded) = c.followers()
+        holders = [Holder(base, m.root + "/" + m.name) for m in (kept, reloaded)]
+        leader.freeze()
+        reloaded.freeze()
+        holders[0].becomes("paused")
+        if os.geteuid() == 0:
+            expect_equal(os.waitid(os.P_PID, holders[0].process.pid, os.WSTOPPED | os.WNOHANG), None, "what a shell would see")
+        old = kept.pid
+        os.kill(old, signal.SIGUSR2)
+        tap.wait_until(lambda: kept.output().count("started with its data") == 2, 60, "the reload")
+        expect_equal(holders[0].state(), "paused")
+        leader.thaw()
+        reloaded.thaw()
+        for holder in holders:
+            holder.finishes()
+
+
+@test(limit=120, needs=(*NEEDS, "ip"))
+def a_holder_runs_on_while_the_network_is_down_on_purpose(base):
+    own_interface("down")
+    with contextlib.ExitStack() as stack:
+        site = Site(stack, base)
+        holder = site.hold(site.far("far"), "a")
+        site.cable.cut()
+        take(site.near + "/a")
+        holder.works()
+        site.cable.mend()
+        holder.is_killed()
+
+
+# Takes the lock, and leaves it to a daemon when a line arrives.
+BEQUEATHS = 'exec 9>"$0"; flock 9; echo; read _; setsid "$@" &'
+RANGE = "import fcntl, sys; f = open(sys.argv[1], 'w'); fcntl.lockf(f, fcntl.LOCK_EX, 1); print(flush=True); input()"
+
+
+def started(*words):
+    process = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
+    process.stdout.readline()
+    return process
+
+
+@test(limit=180, needs=NEEDS)
+def the_locks_of_a_stopped_member_last_as_long_as_their_holders(base):
+    with cluster.Cluster(base, options={n: rig.PATIENT for n in (1, 2, 3)}).serve_clients() as c:
+        other, (member, _) = c.followers()
+        short, long = Holder(base, member.root + "/short"), Holder(base, member.root + "/long")
+        heir = Job(base + "/heir")
+        parent = started("sh", "-c", BEQUEATHS, member.root + "/inherited", *heir.words)
+        ranged = started(sys.executable, "-c", RANGE, member.root + "/range")
+        with started("sh", "-c", 'exec 9<"$0"; echo; read _', member.root + "/long"):  # it holds nothing
+            expect_equal(member.stop(), 0)
+            parent.stdin.write(b"\n")
+            parent.stdin.flush()
+            expect_equal(parent.wait(), 0)
+            with open(other.root + "/range", "w") as file:
+                fcntl.lockf(file, fcntl.LOCK_EX, 1)
+            short.finishes()
+            take(other.root + "/short")
+            # A lease of the same length shows that theirs would have expired.
+            ctl(other, "put", "/timer", "1", "--lease", ctl(other, "lease", "grant", "15").split()[1])
+            tap.wait_until(lambda: not os.path.exists(other.root + "/timer"), 60, "the timer", pause=0.5)
+            member.start()
+            for name in ("/long", "/inherited"):
+                expect(not is_free(other.root + name) and not is_free(member.root + name), name + " is free")
+            long.finishes()
+            take(member.root + "/long")
+        heir.works()
+        heir.end()
+        take(other.root + "/inherited")
+        ranged.kill()
+
+
+@test(limit=120, needs=NEEDS)
+def the_holders_of_a_stopped_mount_are_paused_if_it_is_cut_off(base):
+    with contextlib.ExitStack() as stack:
+        site = Site(stack, base)
+        early, late = site.far("early"), site.far("late", True)
+        holders = [site.hold(early, "a"), site.hold(late, "b")]
+        expect_equal(early.stop(), 0)
+        site.cable.cut()
+        holders[1].becomes("paused")
+        expect_equal(late.stop(), 0)
+        for holder in holders:
+            take(site.near + holder.lock[-2:])
+            holder.is_paused_by_now()
+        steps = [holder.steps() for holder in holders]
+        site.cable.mend()
+        for holder, before in zip(holders, steps):
+            holder.is_killed(before)
+
+
+@test(limit=120, needs=NEEDS)
+def locks_outlast_a_long_restart_and_a_stop_of_the_only_member(base):
+    with contextlib.ExitStack() as stack:
+        site = Site(stack, base)
+        mount = Remote(site.base, site.server.endpoint, "kept", rig.PATIENT)
+        service = stack.enter_context(Service(mount))
+        mount.app = site.start(mount).root + "/app"
+        service.wait_until_stored()
+        single = site.start(rig.Node(rig.directory(base), mounts=("m",), mount_options=rig.PATIENT).serve_clients())
+        holders = [site.hold(mount, "a"), Holder(single.base, single.mounts[0] + "/b")]
+        service.end(signal.SIGTERM)
+        single.stop()
+        ctl(site.server, "put", "/app/timer", "1", "--lease", ctl(site.server, "lease", "grant", "15").split()[1])
+        tap.wait_until(lambda: not os.path.exists(site.near + "/timer"), 60, "the timer", pause=0.5)
+        expect_equal(holders[0].state(), "running")  # its calls on the mount wait
+        holders[1].works()
+        mount.start()
+        single.start()
+        expect(not is_free(site.near + "/a") and not is_free(holders[1].lock), "a lock is free")
+        for holder in holders:
+            holder.finishes()
+            take(holder.lock)
+
+
+@test(limit=180, needs=NEEDS)
+def status_and_locks_name_a_paused_and_an_ended_holder(base):
+    def problems():
+        return {p["code"]: p["text"] for p in json.loads(web.attempt("status", "-w", "json").stdout)["problems"]}
+
+    n1, n2, n3, web = machines("n1", "n2", "n3", "web")
+    for m, token in zip((n2, n3), n1.init()):
+        m.join(n1, token)
+    web.join(n1, n1.token("--mount-only"), "--mount-only")
+    stopped = Holder(os.path.dirname(n3.root), n3.mount + "/stopped")
+    holder = Holder(os.path.dirname(web.root), web.mount + "/job")
+    n3.stop()
+    web.stop()
+    for name in ("/stopped", "/job"):  # this would time out unless a keeper has listed the holders
+        expect(not is_free(n1.mount + name), name + " is free")
+    stopped.finishes()
+    take(n1.mount + "/stopped")
+    n1.stop()
+    holder.becomes("paused")
+    tap.wait_until(lambda: "/job" in problems().get("lock_holder_paused", ""), 60, "the warning")
+    expect("was paused" in web.attempt("locks").stderr, "keelfs locks names no paused holder")
+    n1.start()
+    holder.works()
+    expect("lock_holder_paused" not in problems(), "the warning has stayed")
+    n1.run("lease", "revoke", json.loads(n1.run("locks", "-w", "json"))["locks"][0]["lease"])
+    holder.is_killed()
+    tap.wait_until(lambda: "/job" in problems().get("lock_holder_ended", ""), 60, "the note")
+    expect("was ended" in web.attempt("locks").stderr, "keelfs locks names no ended holder")
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, lambda options: rig.NoNode())
