@@ -5,7 +5,7 @@ import contextlib
 import os
 import re
 
-from harness import cached, remote, rig, tap
+from harness import cached, release, remote, rig, tap
 from harness.calls import put, read, read_or_none, revision
 from harness.shares import Share
 from harness.tap import expect, expect_equal, test
@@ -14,9 +14,10 @@ TRACE = "/traces/share"  # beside the shared directory, each line would be an ev
 
 
 @contextlib.contextmanager
-def mounted(base):
+def mounted(base, program=None):
     rig.need_root("a share")
     with contextlib.closing(rig.Node(base=base, mounts=("a",))) as node:
+        node.binary = program
         node.start()
         yield node.mounts[0]
 
@@ -96,6 +97,20 @@ def a_share_on_a_remote_mount_sees_its_own_first_copy(base):
                 with Share(base, mount.root, "%s/app%d" % (mount.root, n), "%s/etc%d" % (base, n)) as share:
                     expect(share.starts(), share.output())
                     share.settle()
+
+
+@test(limit=900)  # the first run builds that release
+def a_share_works_on_a_mount_of_0_11(base):
+    """After an upgrade, the share restarts before the mount does."""
+    with mounted(base, release.build("0.11.0")) as root:
+        fill(root, "app/conf")
+        with Share(base, root, root + "/app", base + "/etc") as share:
+            expect(share.starts(), share.output())
+            share.settle()
+            for n, top in enumerate((share.source, share.directory), 1):
+                put(top + "/conf", b"%d" % n)
+                share.reload("an edit in " + top)
+                expect_equal((share.read("conf"), read(share.source + "/conf")), (b"%d" % n,) * 2)
 
 
 @test(limit=60)
