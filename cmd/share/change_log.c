@@ -44,7 +44,8 @@ int change_log_list(const char *mount, const char *directory,
     char *line = NULL, *key;
     size_t capacity = 0;
     put_path(&path, mount, directory, "%keys");
-    FILE *list = fopen(buf_text(&path), "re");
+    const int fd = open(buf_text(&path), O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    FILE *list = fd >= 0 ? fdopen(fd, "r") : NULL;
     if (list == NULL) {
         return errno;
     }

@@ -111,8 +111,9 @@ int source_list_walk(const struct side *s, size_t root, struct source_list *to)
 }
 
 /* The keys cannot be listed if the directory is missing or very large, if the
- * machine's roles deny it a part, or on a mount of 0.11.0. A mount point exists
- * even without a key. */
+ * machine's roles deny it a part, or on a mount of 0.11.0, which takes the name
+ * for that of an empty log (EAGAIN). A mount point exists even without a key.
+ */
 static int list_directory(const struct source *s, const char *directory,
                           struct source_list *to)
 {
@@ -120,7 +121,8 @@ static int list_directory(const struct source *s, const char *directory,
     const int failure =
         change_log_list(s->mount, directory, note_key, &listing);
     const bool walks = failure == EFBIG || failure == EACCES ||
-                       failure == EINVAL || side_is_missing(failure);
+                       failure == EINVAL || failure == EAGAIN ||
+                       side_is_missing(failure);
     int error = walks ? 0 : failure;
     for (size_t i = 0; i < s->side.ledger->roots_count && error == 0; i++) {
         if (strcmp(s->roots[i].directory, directory) != 0) {
