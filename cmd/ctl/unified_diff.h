@@ -17,6 +17,7 @@ struct diff_file {
     struct bytes xattrs;   /* only compared */
     struct bytes contents; /* of a symbolic link: its target */
     bool is_binary;        /* the contents are compared, but not printed */
+    bool is_secret;        /* likewise */
 };
 
 /* Either version may be NULL, if the file did not exist. Prints nothing if the

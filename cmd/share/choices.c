@@ -102,19 +102,36 @@ static void choose_roots(struct choices *c, const struct args *a,
     }
 }
 
-/* Spaces separate the patterns, so a pattern's own become wildcards. */
+static bool has_word(const char *words, const char *word)
+{
+    scoped_buf all = {0}, one = {0};
+    buf_printf(&all, " %s ", words);
+    buf_printf(&one, " %s ", word);
+    return strstr(buf_text(&all), buf_text(&one)) != NULL;
+}
+
+/* Spaces separate the patterns, so a pattern's own become wildcards. Dropping a
+ * pattern publishes a machine's own file, so only an empty one does that. */
 static void choose_patterns(struct choices *c, const struct args *a)
 {
     scoped_buf patterns = {0};
     const char *pattern;
+    buf_puts(&patterns, fields_get(&c->all, "IGNORE"));
     for (size_t i = 0; (pattern = args_item(a, "ignore", i)) != NULL; i++) {
+        scoped_buf word = {0};
         if (pattern[0] == '/') {
             ctl_fail(CTL_BAD_ARGS, "--ignore takes a file's name, or its path "
                                    "relative to the shared directory");
         }
-        buf_puts(&patterns, patterns.size > 0 ? " " : "");
+        if (pattern[0] == '\0') {
+            buf_clear(&patterns);
+        }
         for (; *pattern != '\0'; pattern++) {
-            buf_append_byte(&patterns, *pattern == ' ' ? '?' : *pattern);
+            buf_append_byte(&word, *pattern == ' ' ? '?' : *pattern);
+        }
+        if (word.size > 0 && !has_word(buf_text(&patterns), buf_text(&word))) {
+            buf_printf(&patterns, "%s%s", patterns.size > 0 ? " " : "",
+                       buf_text(&word));
         }
     }
     choose(c, "IGNORE", buf_text(&patterns));

@@ -1,6 +1,7 @@
 #include "cmd/share/differences.h"
 
 #include <stdio.h>
+#include <unistd.h>
 
 #include "cmd/ctl/unified_diff.h"
 #include "cmd/share/owners_walk.h"
@@ -86,6 +87,12 @@ static const struct diff_file *show(struct runner *r, const char *key,
                             : buf_bytes(&s->contents),
         .is_binary =
             is_lost || strlen(buf_text(&s->contents)) != s->contents.size};
+    /* Without a terminal, the output may go to a log. */
+    struct ledger *l = &r->world.ledger;
+    const bool is_private =
+        (e->kind == ENTRY_FILE && (e->mode & S_IROTH) == 0) ||
+        !path_is_public(l, ledger_get(l, key));
+    s->file.is_secret = is_private && !isatty(STDOUT_FILENO);
     s->file.contents.data = is_lost ? e->hash : s->contents.data;
     (void)snprintf(s->file.label, sizeof s->file.label, "%s",
                    is_shared ? "in the cluster" : "on this machine");

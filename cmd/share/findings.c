@@ -86,15 +86,10 @@ static const char *paths(struct phrases *p,
     return name_paths(p, test, &first);
 }
 
-/* A command's --ignore replaces the earlier patterns. */
 static const char *ignoring(struct phrases *p, const char *pattern)
 {
     scoped_buf text = {0};
-    buf_puts(&text, p->command);
-    registry_each (old, &p->runner->world.ledger.ignore) {
-        buf_printf(&text, " --ignore %s", word(p, old));
-    }
-    buf_printf(&text, " --ignore %s", word(p, pattern));
+    buf_printf(&text, "%s --ignore %s", p->command, word(p, pattern));
     return arena_text(&p->arena, buf_bytes(&text));
 }
 

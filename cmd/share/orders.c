@@ -97,7 +97,8 @@ static bool preview(struct runner *r, enum share_order order)
         p->tried = p->base;
     }
     w->memory.order = order;
-    const struct decision d = rules_decide(&w->ledger, &w->memory, &w->facts);
+    w->decision = rules_decide(&w->ledger, &w->memory, &w->facts);
+    const struct decision d = w->decision;
     if (d.state == SHARE_UNINSTALLED) {
         ctl_fail(CTL_ERROR,
                  "this machine no longer has %s: install it, or run 'keelfs "
@@ -138,10 +139,12 @@ void orders_resolve(const struct share_settings *s, enum share_order order,
                         : "Give all machines this one's files?",
                     "--yes");
     }
+    const bool keeps_packaged = runner.world.decision.counts[PATH_PACKAGED] > 0;
     runner_fini(&runner);
     if (orders_give(s, order, &why) != ST_OK) {
         ctl_fail(CTL_ERROR, "%s", why.text);
     }
-    (void)printf("This machine and the cluster have the same files of %s.\n",
-                 s->name);
+    (void)printf("This machine and the cluster have the same files of %s%s.\n",
+                 s->name,
+                 keeps_packaged ? ", apart from packages' changes" : "");
 }

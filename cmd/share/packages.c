@@ -90,23 +90,41 @@ static bool has_md5(const struct side *local, const char *key, const char *sum)
     return is_read && strncmp(sum, buf_text(&text), text.size) == 0;
 }
 
+/* Returns NULL for a path that the ledger lacks. */
+static struct share_path *find_path(struct ledger *l, const char *path)
+{
+    for (size_t i = 0; i < l->roots_count; i++) {
+        scoped_buf key = {0};
+        if (path_is_within(path, l->roots[i].local)) {
+            buf_printf(&key, "%c%s", (int)('A' + i),
+                       path + strlen(l->roots[i].local));
+            return (void *)omap_find(&l->paths, buf_bytes(&key));
+        }
+    }
+    return NULL;
+}
+
 /* A conffile's line in dpkg's database is " PATH MD5 [FLAG...]". */
 static void note_conffile(const struct side *local, char *line)
 {
-    struct ledger *l = local->ledger;
-    const char *path = strsep(&line, " ");
-    for (size_t i = 0; line != NULL && i < l->roots_count; i++) {
-        scoped_buf key = {0};
-        if (!path_is_within(path, l->roots[i].local)) {
-            continue;
-        }
-        buf_printf(&key, "%c%s", (int)('A' + i),
-                   path + strlen(l->roots[i].local));
-        struct share_path *p = (void *)omap_find(&l->paths, buf_bytes(&key));
-        if (p != NULL && p->local.kind == ENTRY_FILE &&
-            has_md5(local, p->key, line)) {
-            p->package = PACKAGE_PRISTINE;
-        }
+    struct share_path *p = find_path(local->ledger, strsep(&line, " "));
+    if (p != NULL && line != NULL && p->local.kind == ENTRY_FILE &&
+        has_md5(local, p->key, line)) {
+        p->package = PACKAGE_PRISTINE;
+    }
+}
+
+/* A link that leads to an edited file, such as a renewed certificate's, must be
+ * reported and published with that file. */
+static void note_link(struct ledger *l, struct share_path *link)
+{
+    scoped_buf path = {0};
+    char target[PATH_MAX];
+    ledger_put_path(l, link->key, false, &path);
+    const struct share_path *p =
+        realpath(buf_text(&path), target) != NULL ? find_path(l, target) : NULL;
+    if (p != NULL && p->package == PACKAGE_EDITED) {
+        link->package = PACKAGE_EDITED;
     }
 }
 
@@ -146,6 +164,12 @@ static bool look(const struct ledger *like, const char *share,
     free(line);
     if (database != NULL) {
         (void)fclose(database);
+    }
+    ledger_each(p, ret)
+    {
+        if (p->local.kind == ENTRY_LINK) {
+            note_link(ret, p);
+        }
     }
     ret->has_had_service = has_service(share);
     return true;

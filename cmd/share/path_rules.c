@@ -47,7 +47,7 @@ void paths_observe(struct ledger *l)
 
 /* --- what other machines may learn --- */
 
-static bool is_public(struct ledger *l, const struct share_path *p)
+bool path_is_public(struct ledger *l, const struct share_path *p)
 {
     bool is_open = p->local.kind != ENTRY_FILE || (p->local.mode & 04) != 0;
     while (is_open && (p = ledger_parent(l, p)) != NULL) {
@@ -61,7 +61,7 @@ static bool is_public(struct ledger *l, const struct share_path *p)
 uint64_t path_failure_print(struct ledger *l, const struct share_path *p)
 {
     struct entry shown = p->local;
-    if (!is_public(l, p)) {
+    if (!path_is_public(l, p)) {
         memset(shown.hash, 0, sizeof shown.hash);
     }
     return entry_fingerprint(p->key, &shown);
@@ -71,8 +71,9 @@ uint64_t path_failure_print(struct ledger *l, const struct share_path *p)
  * key that a package has generated. */
 static uint64_t package_print(struct ledger *l, const struct share_path *p)
 {
-    const bool may_be_told = p->package == PACKAGE_PRISTINE ||
-                             (p->package == PACKAGE_EDITED && is_public(l, p));
+    const bool may_be_told =
+        p->package == PACKAGE_PRISTINE ||
+        (p->package == PACKAGE_EDITED && path_is_public(l, p));
     return may_be_told ? entry_fingerprint(p->key, &p->packaged) : 0;
 }
 

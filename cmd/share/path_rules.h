@@ -10,6 +10,8 @@ void paths_observe(struct ledger *l);
 void paths_classify(struct ledger *l, const struct facts *f);
 /* Fills the lists of this machine's record. */
 void paths_record(struct ledger *l, struct machine_record *ret);
+/* Whether all users may read the local version. */
+bool path_is_public(struct ledger *l, const struct share_path *p);
 /* Names the local version in a record of a failure. */
 uint64_t path_failure_print(struct ledger *l, const struct share_path *p);
 

@@ -322,11 +322,12 @@ def a_packages_change_stays_on_its_machine_and_an_edit_before_it_does_not(base):
         share.settle()
         shared = {"conf": b"edit\n", "edited": b"0\n"}
         expect_sides(share, {**shared, "module": b"1\n"}, shared)
-        run_dpkg(share, "echo 1 >edited")
+        run_dpkg(share, "echo 1 >edited; ln -s edited to-edited; ln -s module to-module")
         share.settle("share_local_change")
         expect_equal(tree(share.source), shared, "the shared files after a package has replaced an edited one")
         expect_equal(share.order("publish"), [], "the problems after publishing")
         expect_equal([read_or_none(share.source + name) for name in ("/edited", "/module")], [b"1\n", None])
+        expect_equal([os.path.islink(share.source + name) for name in ("/to-edited", "/to-module")], [True, False])
 
 
 @test(limit=90)
