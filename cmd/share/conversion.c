@@ -1,6 +1,7 @@
 #include "cmd/share/conversion.h"
 
 #include <errno.h>
+#include <ftw.h>
 #include <glob.h>
 #include <inttypes.h>
 #include <libgen.h>
@@ -227,6 +228,39 @@ static bool choose_files(struct runner *r, bool is_loaded)
     return true;
 }
 
+static struct runner *sweeper; /* nftw() passes no argument */
+
+/* No share replaces a backup or a repository, so those from before sharing
+ * would come back, and a daemon or `git checkout` might use them. */
+static int move_leftover(const char *path, const struct stat *file, int type,
+                         struct FTW *at)
+{
+    char saved[PATH_MAX];
+    (void)file, (void)type;
+    if (at->level == 0 || !name_is_scratch(path + at->base)) {
+        return FTW_CONTINUE;
+    }
+    (void)path_join(runner_copies(sweeper), path, saved);
+    const char *const words[] = {"mv", "-T",  "--backup=numbered",
+                                 path, saved, NULL};
+    return file_make_parents(saved, 0700, NULL) == ST_OK &&
+                   child_run(&(struct child){.words = words}) == 0
+               ? FTW_SKIP_SUBTREE
+               : FTW_STOP;
+}
+
+static enum status move_leftovers(struct runner *r, struct fault *reterr)
+{
+    const char *top = r->world.ledger.roots[0].local;
+    sweeper = r;
+    return nftw(top, move_leftover, 16,
+                FTW_PHYS | FTW_MOUNT | FTW_ACTIONRETVAL) != FTW_STOP
+               ? ST_OK
+               : fault_set(reterr, ST_IO,
+                           "cannot move old backups from %s to %s", top,
+                           runner_copies(r));
+}
+
 /* Files that the share ignores were in the source too, and are needed here. */
 static enum status fill_hidden(struct runner *r, bool is_loaded,
                                struct fault *reterr)
@@ -248,7 +282,8 @@ static enum status fill_hidden(struct runner *r, bool is_loaded,
     }
     owners_monitor_remember(r);
     is_loaded = choose_files(r, is_loaded);
-    st = fill(r, reterr);
+    st = move_leftovers(r, reterr);
+    st = st == ST_OK ? fill(r, reterr) : st;
     if (!is_loaded) {
         ledger_root(l, 0)->loaded = *ENTRY_MISSING;
     }

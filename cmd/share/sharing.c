@@ -39,6 +39,12 @@ static void take_back(const char *name)
     }
 }
 
+static bool is_leaving(const struct share_settings *s)
+{
+    char path[PATH_MAX];
+    return access(share_departure(s->name, path), F_OK) == 0;
+}
+
 /* --- a bound share --- */
 
 static bool has_loaded_all(const char *name)
@@ -80,11 +86,17 @@ static void convert_at_start(const struct share_settings *s)
     }
 }
 
-/* If that fails, the next start converts it. */
+/* If that fails, the next start converts it. Until then, the service must not
+ * see its files from before sharing. */
 static void convert_at_stop(const struct share_settings *s)
 {
     struct fault why;
-    if (conversion_run(s, has_loaded_all(s->name), &why) != ST_OK) {
+    if (conversion_run(s, has_loaded_all(s->name), &why) == ST_OK) {
+        return;
+    }
+    if (share_is_enabled(s) && !is_leaving(s)) {
+        ctl_warn("%s, so it stays a bind mount", why.text);
+    } else {
         ctl_warn("%s, so it has its files from before sharing", why.text);
         ctl_check(conversion_unbind(s, &why), &why);
     }
@@ -145,16 +157,14 @@ static int stop(const char *name)
 {
     scoped_arena arena = {0};
     const struct share_settings s = read_settings(&arena, name);
-    char departure[PATH_MAX];
     take_back(name);
     if (conversion_is_bound(&s)) {
         convert_at_stop(&s);
     }
-    const bool is_leaving = access(share_departure(name, departure), F_OK) == 0;
-    if (is_leaving || !share_is_enabled(&s)) {
+    if (is_leaving(&s) || !share_is_enabled(&s)) {
         withdraw(&s);
     }
-    if (is_leaving) {
+    if (is_leaving(&s)) {
         struct records records;
         records_init(&records, name);
         records_forget(&records);

@@ -18,7 +18,8 @@ def share_bound(base, ms):
         join(m, ms[0], "--mount-only --prefix /")
     for m in ms:
         m.put_program(layer, "/root/keelfs")
-        m.say("keelfs share app && findmnt /etc/app")
+        m.must("mkdir /etc/app/.git && touch /etc/app/.git/HEAD /etc/app/conf~")
+        m.say("keelfs share app --yes && findmnt /etc/app")
     ms[0].edit("shared")
     all_run(ms, "shared")
     for m in ms:
@@ -37,6 +38,8 @@ def expect_converted(m):
     m.eventually("! findmnt /etc/app && systemctl is-active keelfs-share@app")
     expect_equal(m.must("cat /etc/app/conf /var/lib/keelfs-share/app/replaced/*/etc/app/conf").split(), ["shared", "local"],
                  "the file of %s, and the saved one from before sharing" % m.name)
+    expect_equal(m.must("ls -A /etc/app").split(), ["conf"], "the files, without backups from before sharing")
+    m.must("ls /var/lib/keelfs-share/app/replaced/*/etc/app/.git/HEAD")
     expect_equal(m.must("find /etc/systemd -name 'keelfs-seeded' -o -name 'keelfs-share@*.conf' -o -name 'keelfs-reload@.path'"),
                  "", "what remains of the bind mount")
 
