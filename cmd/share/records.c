@@ -16,6 +16,8 @@
 #include "lib/base/text.h"
 
 #define SERIALS_DIR "/etc/keelfs/shares"
+/* A serial changes by itself, which would stop etckeeper's `git stash pop`. */
+#define GIT_IGNORE ".gitignore"
 
 void records_init(struct records *r, const char *name)
 {
@@ -46,6 +48,11 @@ static void remove_parent_if_empty(const char *path)
     (void)rmdir(buf_text(&parent));
 }
 
+static const char *serials_dir(char ret[PATH_MAX])
+{
+    return path_join(share_machine_root(), SERIALS_DIR, ret);
+}
+
 void records_forget(const struct records *r)
 {
     scoped_dir dir = dir_open(r->directory);
@@ -58,7 +65,15 @@ void records_forget(const struct records *r)
     (void)rmdir(r->directory);
     (void)unlink(r->serial_file);
     remove_parent_if_empty(r->directory);
-    remove_parent_if_empty(r->serial_file);
+    char path[PATH_MAX];
+    scoped_dir serials = dir_open(serials_dir(path));
+    bool has_others = false;
+    dir_each (name, &serials) {
+        has_others |= strcmp(name, GIT_IGNORE) != 0;
+    }
+    if (!has_others) {
+        (void)tree_remove(AT_FDCWD, path);
+    }
 }
 
 enum status records_read(const struct records *r, const char *name,
@@ -138,7 +153,11 @@ enum status records_save(struct records *r, const struct ledger *l,
         file_make_parents(r->serial_file, 0755, NULL) == ST_OK &&
         file_replace(r->serial_file, buf_bytes(&serial), 0644, FILE_ONE_WRITER,
                      NULL) == ST_OK) {
+        char path[PATH_MAX];
         r->saved_serial = l->serial;
+        if (!file_exists(serials_dir(path), GIT_IGNORE)) {
+            (void)!file_write(path, GIT_IGNORE, 0644, bytes_of("*\n"), NULL);
+        }
     }
     return st;
 }
