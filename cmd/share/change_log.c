@@ -31,7 +31,7 @@ static void unescape(char *text)
             byte != 0) {
             text += 2;
         }
-        *to++ = byte != 0 ? (char)byte : *text;
+        *to++ = (char)(byte != 0 ? byte : (uint8_t)*text);
     }
     *to = '\0';
 }

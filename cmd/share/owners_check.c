@@ -118,13 +118,13 @@ void owners_record_fini(struct owners_record *r)
  * file's path, and its owner and group. */
 void owners_record_encode(const struct owners_record *r, struct buf *to)
 {
-    for (uint8_t kind = 0; kind <= ACCOUNT_KINDS; kind++) {
+    for (int kind = 0; kind <= ACCOUNT_KINDS; kind++) {
         const bool is_file = kind == ACCOUNT_KINDS;
         for (const struct omap_node *n =
                  omap_first(is_file ? &r->private_files : &r->accounts[kind]);
              n != NULL; n = omap_next(n)) {
             const struct entry *e = (const struct entry *)n;
-            write_u8(to, kind);
+            write_u8(to, (uint8_t)kind);
             write_sized(to, n->key);
             if (is_file) {
                 write_sized(to, bytes_of(e->owner[ACCOUNT_USER]));

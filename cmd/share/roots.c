@@ -139,14 +139,16 @@ static enum status resolve_source(const char *path, char ret[PATH_MAX],
     return is_resolved ? ST_OK : resolve(path, ret, reterr);
 }
 
-enum status roots_find_sources(const struct share_settings *s,
+enum status roots_find_sources(const struct share_settings *s, bool is_new,
                                struct arena *arena, struct ledger *ret,
                                struct fault *reterr)
 {
     char real[PATH_MAX];
     enum status st = ST_OK;
     for (size_t i = 0; i < s->roots_count && st == ST_OK; i++) {
-        st = resolve_source(s->roots[i].source, real, reterr);
+        const char *path = s->roots[i].source;
+        st = is_new ? resolve(path, real, reterr)
+                    : resolve_source(path, real, reterr);
         if (st == ST_OK) {
             ret->roots[i].source = arena_text(arena, bytes_of(real));
             st = check_distinct(ret, i, true, reterr);

@@ -17,8 +17,9 @@ enum status roots_resolve_local(const char *path, char ret[PATH_MAX],
 enum status roots_find_local(const struct share_settings *s,
                              struct arena *arena, struct ledger *ret,
                              struct fault *reterr) MUST_USE;
-/* Then sets the sources. That needs a working mount. */
-enum status roots_find_sources(const struct share_settings *s,
+/* Then sets the sources. That needs a working mount. For a new share, it looks
+ * up every name, so that it can refuse a link with the reason. */
+enum status roots_find_sources(const struct share_settings *s, bool is_new,
                                struct arena *arena, struct ledger *ret,
                                struct fault *reterr) MUST_USE;
 bool roots_overlap(const char *one, const char *other);

@@ -450,7 +450,8 @@ enum status runner_open(struct runner *r, struct fault *reterr)
     }
     verdict_name(machine_own_name(&r->arena), r->world.facts.machine);
     r->world.facts.serial = records_serial(&r->records);
-    st = roots_find_sources(&r->settings, &r->arena, l, reterr);
+    st = roots_find_sources(&r->settings, !records_exist(&r->records),
+                            &r->arena, l, reterr);
     st = st == ST_OK ? records_load(&r->records, &r->arena, l, reterr) : st;
     st = st == ST_OK ? source_open(&r->source, reterr) : st;
     return st == ST_OK ? records_create(&r->records, reterr) : st;

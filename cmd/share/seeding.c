@@ -56,7 +56,13 @@ static enum status make_parents(const struct source *s, size_t root,
     scoped_buf parent = {0};
     buf_printf(&parent, "%.*s",
                (int)(safe_path_last(r->source) - r->source - 1), r->source);
-    enum status st = file_make_parents(buf_text(&parent), 0755, reterr);
+    struct safe_path existing; /* the walk refuses a link on the mount */
+    enum status st =
+        safe_path_walk(r->source, SAFE_PATH_FOR_FILES, &existing, reterr);
+    if (st == ST_OK) {
+        (void)close(existing.directory);
+        st = file_make_parents(buf_text(&parent), 0755, reterr);
+    }
     if (st == ST_OK &&
         mkdir(buf_text(&parent), needs_cover ? 0700 : 0755) != 0 &&
         errno != EEXIST) {
