@@ -15,6 +15,7 @@
 
 #include "cmd/common/child.h"
 #include "cmd/common/descendants.h"
+#include "lib/base/clock.h"
 #include "lib/base/must.h"
 
 #define SETTLE_MS   100   /* for a sender to signal each process in turn */
@@ -462,7 +463,5 @@ bool job_reap(int *ret_status)
 
 int64_t job_now_ns(void)
 {
-    struct timespec now;
-    (void)clock_gettime(CLOCK_BOOTTIME, &now);
-    return now.tv_sec * INT64_C(1000000000) + now.tv_nsec;
+    return clock_ns(CLOCK_BOOTTIME);
 }
