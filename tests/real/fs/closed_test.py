@@ -226,5 +226,24 @@ def an_upgrade_waits_while_entries_would_close(base):
         expect_equal(check(0), "", "after the restart")
 
 
+@test(limit=60)
+def a_confined_render_keeps_registrations_without_a_mode(base):
+    with site_of(base) as s:
+        s.register("/services/web/new")
+        s.put("/services/web/old", "/services/web/private", flags=s.lease())
+        os.chmod(s.root + "/services/web/private", 0o600)
+        for words in ("role add lb", "role grant-permission lb read /services/web/ --prefix", "user add lb:x",
+                      "user grant-role lb lb"):
+            s.run(*words.split())
+        file = pathlib.Path(base + "/list")
+        render = "render", "/services/web/", "--to", str(file), "--each", "{name}", "--once"
+        s.run(*render, login=("--user", "lb:x"))
+        expect_equal((mode(file), file.read_text()), (0o600, "new\nold\nprivate\n"), "a new file")
+        file.write_text("")
+        file.chmod(0o644)
+        s.run(*render, login=("--user", "lb:x"))
+        expect_equal((mode(file), file.read_text()), (0o644, "new\nold\n"), "a public file")
+
+
 if __name__ == "__main__":
     tap.main(__doc__, lambda options: rig.NoNode())
