@@ -1,6 +1,7 @@
 /* The command `closed`: lists the entries that mounts close because they have
  * no stored mode, and holds an upgrade back that would close some. */
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -19,6 +20,7 @@
 #define PAGE_KEYS 1000
 /* The first release whose mounts close entries. */
 #define CLOSING_RELEASE "0.12.0"
+#define DEFAULT_MOUNT   "/cluster"
 
 const struct ctl_flag ctl_closed_flags[] = {
     {"before-restart", 0, CTL_BOOL, "false",
@@ -35,6 +37,64 @@ struct survey {
     struct buf text;
 };
 
+/* --- keelfs's own keys, which its commands read through the API --- */
+
+static bool is_of_deployments(struct bytes key)
+{
+    return bytes_starts_with(key, bytes_of("/deploy/"));
+}
+
+/* The key of a lock or an election ends in its lease. */
+static bool is_lock(const struct kv_item *item)
+{
+    char end[24];
+    const size_t size =
+        (size_t)snprintf(end, sizeof end, "/%" PRIx64, item->lease);
+    return item->lease != 0 && item->key.size >= size &&
+           bytes_equal(bytes_after(item->key, item->key.size - size),
+                       bytes_of(end));
+}
+
+static enum status has_only_locks(struct survey *s, struct bytes directory,
+                                  bool *ret, struct fault *reterr)
+{
+    scoped_buf next = {0};
+    buf_append(&next, directory);
+    *ret = true;
+    for (bool more = true; more;) {
+        scoped_arena arena = {0};
+        const struct kv_range_spec spec = {
+            .keys = {buf_bytes(&next), prefix_end(&arena, directory)},
+            .limit = PAGE_KEYS,
+            .count_bounded = true,
+            .keys_only = true};
+        struct response r;
+        const enum status st =
+            service_read(&s->service, spec, &arena, &r, reterr);
+        if (st != ST_OK) {
+            return st;
+        }
+        for (size_t i = 0; i < r.count; i++) {
+            *ret = *ret && is_lock(&r.items[i]);
+        }
+        more = *ret && r.more && r.count > 0;
+        if (more) {
+            buf_clear(&next);
+            buf_append(&next, r.items[r.count - 1].key);
+            buf_append_byte(&next, 0);
+        }
+    }
+    return ST_OK;
+}
+
+static enum status is_own_entry(struct survey *s, const struct kv_item *item,
+                                bool *ret, struct fault *reterr)
+{
+    *ret = is_of_deployments(item->key) || (!item->group && is_lock(item));
+    return !*ret && item->group ? has_only_locks(s, item->key, ret, reterr)
+                                : ST_OK;
+}
+
 /* --- listing --- */
 
 static void add_entry(struct survey *s, const struct kv_item *item)
@@ -49,10 +109,13 @@ static void add_entry(struct survey *s, const struct kv_item *item)
         top_directory_open(&s->service, item->key, NULL) == ST_OK) {
         return;
     }
-    const bool has_prefix = bytes_starts_with(item->key, prefix);
+    /* The entries of a read-only mount are opened on a member's. */
+    const char *mount = s->options.read_only ? DEFAULT_MOUNT : s->mount;
+    const struct bytes root = s->options.read_only ? bytes_of("/") : prefix;
+    const bool has_prefix = bytes_starts_with(item->key, root);
     scoped_buf path = {0}, word = {0};
-    buf_printf(&path, "%s/%s", s->mount, has_prefix ? "" : "%root/");
-    buf_append(&path, bytes_after(item->key, has_prefix ? prefix.size : 0));
+    buf_printf(&path, "%s/%s", mount, has_prefix ? "" : "%root/");
+    buf_append(&path, bytes_after(item->key, has_prefix ? root.size : 0));
     quote_shell_word(&word, buf_text(&path));
     buf_printf(&s->text, "  chmod %s ", item->group ? "755" : "644");
     quote_put(&s->text, buf_bytes(&word), QUOTE_LINE);
@@ -95,7 +158,11 @@ static enum status list_range(struct survey *s, struct kv_keys keys,
             if (!is_open && item->group) {
                 st = has_mode(s, item->key, &is_open, reterr);
             }
-            if (st == ST_OK && !is_open) {
+            bool is_own = false;
+            if (st == ST_OK && !is_open && s->mount != NULL) {
+                st = is_own_entry(s, item, &is_own, reterr);
+            }
+            if (st == ST_OK && !is_open && !is_own) {
                 add_entry(s, item);
             }
         }
@@ -168,14 +235,15 @@ static int check_restart(struct survey *s, const struct args *a)
     char *mounts =
         arena_text(&arena, bytes_of(fields_get(&settings, "KEELFS_MOUNT")));
     /* All mounts of a service have the same options. */
-    s->mount = mounts[0] != '\0' ? strsep(&mounts, ":") : "/cluster";
+    s->mount = mounts[0] != '\0' ? strsep(&mounts, ":") : DEFAULT_MOUNT;
     if (!may_begin_to_close(s->mount)) {
         return 0;
     }
     s->options.cache_max = 1; /* accepts a remote mount's options */
     enum status st = fs_options_parse(
         fields_get(&settings, "KEELFS_MOUNT_OPTIONS"), &s->options, &why);
-    if (st == ST_OK && !fs_options_may_close(&s->options, false)) {
+    if (st == ST_OK && (!fs_options_may_close(&s->options, false) ||
+                        is_of_deployments(s->options.prefix))) {
         return 0;
     }
     if (st == ST_OK) {
@@ -189,6 +257,9 @@ static int check_restart(struct survey *s, const struct args *a)
     (void)printf("From keelfs " CLOSING_RELEASE " on, only root can read an "
                  "entry of %s that has no stored mode.\n",
                  s->mount);
+    if (s->options.read_only) {
+        (void)puts("This mount is read-only, so run chmod on a member.");
+    }
     if (st == ST_OK) {
         (void)printf("The next restart closes these. First open each one that "
                      "other users or a rendered file need:\n%s",

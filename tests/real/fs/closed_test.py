@@ -245,5 +245,29 @@ def a_confined_render_keeps_registrations_without_a_mode(base):
         expect_equal((mode(file), file.read_text()), (0o644, "new\nold\n"), "a public file")
 
 
+@test(limit=60)
+def deployments_and_locks_hold_no_upgrade_back(base):
+    with site_of(base) as s:
+        old, settings = pathlib.Path(base + "/old/.keelfs"), pathlib.Path(base + "/machine/etc/default/keelfs")
+        for directory in (old, settings.parent):
+            directory.mkdir(parents=True)
+        (old / "status").write_text("version: 0.11.0\n")
+
+        def check(options, status):
+            settings.write_text("KEELFS_MOUNT=%s\nKEELFS_MOUNT_OPTIONS=%s\n" % (old.parent, options))
+            return s.run("closed", "--before-restart", status=status,
+                         env={"KEELFS_ROOT": base + "/machine", "PATH": os.environ["PATH"]})
+        lease = s.lease()
+        s.put("/deploy/web/stable", "/deploy/web/machines/n1")
+        s.put(*("%s/%x" % (name, int(lease[1], 16)) for name in ("/locks/job", "election")), flags=lease)
+        for options in ("allow_other", "prefix=/deploy/web/,ro", "prefix=/locks/job/"):
+            expect_equal(check(options, 0), "", options)
+        expect_equal(s.run("closed"), "/deploy/\n/locks/\nelection/\n", "what stays closed")
+        s.put("/locks/other")
+        expect("  chmod 755 %s/locks/\n" % old.parent in check("allow_other", 1), "a key beside locks is ignored")
+        said = check("prefix=/locks/,ro", 1)
+        expect("on a member" in said and "  chmod 644 /cluster/locks/other\n" in said, said)
+
+
 if __name__ == "__main__":
     tap.main(__doc__, lambda options: rig.NoNode())
