@@ -118,6 +118,8 @@ def tokens_and_renewals_say_what_they_grant(_):
     for flags, access in (("", "all keys"), ("--mount-only --read-only", "nothing"),
                           ("--agent=web", "only its own reports for web"),
                           ("--agent=web --mount-only --prefix=/a/ --prefix=/", "all keys"),
+                          ("--agent=web --mount-only --prefix=/deploy/",
+                           "the keys below /deploy/, and its own reports for web"),
                           ("--mount-only --prefix=/a/ --prefix=/b/", "the keys below /a/,/b/")):
         said = errors_of(n1, "token", "create", *flags.split())
         contains(said, "may write %s.\n" % access)
