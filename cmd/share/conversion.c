@@ -236,7 +236,11 @@ static int move_leftover(const char *path, const struct stat *file, int type,
                          struct FTW *at)
 {
     char saved[PATH_MAX];
-    (void)file, (void)type;
+    static dev_t top; /* FTW_MOUNT would skip the files of an overlay */
+    top = at->level == 0 ? file->st_dev : top;
+    if (type == FTW_D && file->st_dev != top) {
+        return FTW_SKIP_SUBTREE;
+    }
     if (at->level == 0 || !name_is_scratch(path + at->base)) {
         return FTW_CONTINUE;
     }
@@ -253,8 +257,7 @@ static enum status move_leftovers(struct runner *r, struct fault *reterr)
 {
     const char *top = r->world.ledger.roots[0].local;
     sweeper = r;
-    return nftw(top, move_leftover, 16,
-                FTW_PHYS | FTW_MOUNT | FTW_ACTIONRETVAL) != FTW_STOP
+    return nftw(top, move_leftover, 16, FTW_PHYS | FTW_ACTIONRETVAL) != FTW_STOP
                ? ST_OK
                : fault_set(reterr, ST_IO,
                            "cannot move old backups from %s to %s", top,
