@@ -217,7 +217,7 @@ def an_upgrade_waits_while_entries_would_close(base):
             return s.run("closed", "--before-restart", status=status, env={"KEELFS_ROOT": base + "/machine",
                                                                            "PATH": os.environ["PATH"]}, **more)
         s.put("/services/web/n1", flags=s.lease())
-        expect_equal(check(0), "")
+        expect("can now read the keys below /services/" in check(0), "it opens a directory in silence")
         expect(may_read(s.root + "/services/web/n1"), "the registration is private")
         s.put("/app/key", "/file")
         expect("\n  chmod 755 {0}/app/\n  chmod 644 {0}/file\n".format(old.parent) in check(1), "the list")
