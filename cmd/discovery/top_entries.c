@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "client/authentication.h"
 #include "cmd/ctl/message.h"
 #include "lib/kv/attr_record.h"
 #include "lib/kv/author.h"
@@ -16,7 +17,8 @@ bool top_entries_close(const struct service *c)
 {
     struct kv_status facts;
     kv_status(c->kv, &facts);
-    return c->has_credential && !facts.plain;
+    return !facts.plain &&
+           client_sees_authentication(c->client, c->has_credential);
 }
 
 bool item_has_mode(const struct kv_item *item)

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "fs/authentication.h"
 #include "fs/core/cache_policy.h"
 #include "lib/base/quote.h"
 #include "lib/base/text.h"
@@ -46,6 +47,11 @@ static bool has_opened_prefix(const struct fs *fs)
 {
     return fs->prefix.size > 1 && fs->root != NULL &&
            (fs->root->record.given & FS_GIVEN_MODE) != 0;
+}
+
+void fs_assume_authentication(struct fs *fs, bool is_on)
+{
+    fs->options.has_credential = is_on;
 }
 
 static bool closes_entries(const struct fs *fs)

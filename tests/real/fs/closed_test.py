@@ -6,7 +6,7 @@ import os
 import pathlib
 import subprocess
 
-from harness import calls, handover, remote, rig, tap
+from harness import calls, certs, handover, remote, rig, tap
 from harness.calls import errno_of
 from harness.tap import expect, expect_equal, test
 
@@ -129,6 +129,33 @@ def cached_modes_follow_authentication(base):
         expect(not may_read(s.root + "/app/key"), "a reload has opened the key")
         s.run("auth", "disable")
         tap.wait_until(lambda: may_read(s.root + "/app/key"), 30, "the key without authentication")
+
+
+@test(limit=90)
+def a_client_certificate_is_not_taken_for_authentication(base):
+    rig.need_root("becoming another user")
+    os.chmod(base, 0o755)
+    ca = certs.Authority(base)
+    pair = ca.pair("root")
+    tls = "--cacert", ca.file, "--cert", pair.cert_file, "--key", pair.key_file
+    server = remote.Server(base, scheme="https", arguments=[
+        "--cert-file", pair.cert_file, "--key-file", pair.key_file, "--trusted-ca-file", ca.file, "--client-cert-auth"])
+    mount = remote.Remote(base, server.endpoint, "m", rig.PATIENT + ",allow_other,consistency=serializable", tls)
+
+    def run(words):
+        return subprocess.check_output([rig.keelfs(), "--endpoints", server.endpoint, "--command-timeout=60s", *tls,
+                                        *words.split()], text=True, umask=0o022, stderr=subprocess.STDOUT)
+    with contextlib.closing(server), contextlib.closing(mount):
+        server.start()
+        run("put /app/key value")
+        mount.start()
+        expect(may_read(mount.root + "/app/key"), "the key is private")
+        run("render /app/ --to %s/file --each {value} --once" % base)
+        expect_equal((mode(base + "/file"), run("closed")), (0o644, ""))
+        for words in ("user add root --no-password", "user grant-role root root", "auth enable"):
+            run(words)
+        expect_equal(run("closed"), "/app/\n")
+        tap.wait_until(lambda: mode(mount.root + "/app") == 0o700, 60, "the closed entry")
 
 
 @test(limit=90)

@@ -1,0 +1,14 @@
+/* Whether the cluster has authentication. A client certificate does not show
+ * that, because a member may require one for TLS alone. */
+#ifndef CLIENT_AUTHENTICATION_H
+#define CLIENT_AUTHENTICATION_H
+
+#include <stdbool.h>
+
+struct client;
+
+/* Returns what the member's last status said. Returns `guess` before the first
+ * one, if the status is denied, and for a member of 0.11.0. */
+bool client_sees_authentication(const struct client *c, bool guess);
+
+#endif
