@@ -57,7 +57,7 @@ void fs_assume_authentication(struct fs *fs, bool is_on)
 static bool closes_entries(const struct fs *fs)
 {
     struct auth_facts facts = {.enabled = fs->options.has_credential};
-    if (fs->options.auth != NULL) {
+    if (!facts.enabled && fs->options.auth != NULL) {
         auth_facts(fs->options.auth, BYTES_NONE, &facts);
     }
     /* Stock etcd cannot store the mode that would open an entry. */

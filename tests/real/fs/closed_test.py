@@ -6,7 +6,7 @@ import os
 import pathlib
 import subprocess
 
-from harness import calls, certs, handover, remote, rig, tap
+from harness import calls, certs, handover, joined, remote, rig, tap
 from harness.calls import errno_of
 from harness.tap import expect, expect_equal, test
 
@@ -156,6 +156,20 @@ def a_client_certificate_is_not_taken_for_authentication(base):
             run(words)
         expect_equal(run("closed"), "/app/\n")
         tap.wait_until(lambda: mode(mount.root + "/app") == 0o700, 60, "the closed entry")
+
+
+@test(limit=90)
+def a_member_that_is_set_up_closes_entries_before_authentication_is_on(_):
+    """`auth disable` prolongs the state in which a member starts after a restore of etcd's snapshot."""
+    member, = joined.machines("n1")
+    member.init()
+    try:
+        tap.wait_until(lambda: member.attempt("token", "create").returncode == 0, 60, "the end of the setup")
+        member.run("auth", "disable")
+        member.run("put", "/app/key", "value")
+        expect_equal((mode(member.mount + "/app"), member.run("closed")), (0o700, "/app/\n"))
+    finally:
+        member.stop()
 
 
 @test(limit=90)
