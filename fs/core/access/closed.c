@@ -5,6 +5,7 @@
 
 #include "fs/authentication.h"
 #include "fs/core/cache_policy.h"
+#include "fs/core/path.h"
 #include "lib/base/quote.h"
 #include "lib/base/text.h"
 #include "lib/kv/auth.h"
@@ -145,11 +146,10 @@ static void describe(const struct fs *fs, const struct refusal *r,
                      struct buf *to)
 {
     const struct bytes key = buf_bytes(&r->key);
-    const bool has_prefix = bytes_starts_with(key, buf_bytes(&fs->prefix));
     scoped_buf path = {0}, word = {0};
-    buf_printf(&path, "%s/%s", fs->mount_point != NULL ? fs->mount_point : ".",
-               has_prefix ? "" : "%root/");
-    buf_append(&path, bytes_after(key, has_prefix ? fs->prefix.size : 0));
+    buf_printf(&path, "%s/", fs->mount_point != NULL ? fs->mount_point : ".");
+    (void)fs_path_of(buf_bytes(&fs->prefix), key, !r->is_directory, &path);
+    buf_puts(&path, r->is_directory ? "/" : "");
     quote_shell_word(&word, buf_text(&path));
     quote_put(to, key, QUOTE_LINE);
     buf_printf(to, FS_CLOSED_REMEDY "%s ", r->is_directory ? "755" : "644");

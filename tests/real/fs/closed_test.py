@@ -115,6 +115,10 @@ def a_refusal_is_named_with_its_remedy(base):
         expect(("refused: " + line).encode() in calls.read(s.root + "/.keelfs/status"), "the status lacks the entry")
         os.chmod(s.root + "/my app", 0o755)
         expect(b"refused" not in calls.read(s.root + "/.keelfs/status"), "the status names an open entry")
+        s.put("//double")
+        expect(not may_read(s.root + "/%/double"), "the key is readable")
+        tap.wait_until(lambda: "//: chmod 755 " in s.server.output(), 30, "the line for an empty name")
+        expect(s.root + "/%/" in s.server.output(), "the remedy does not name the directory")
 
 
 @test(limit=60)
