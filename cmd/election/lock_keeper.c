@@ -162,12 +162,14 @@ static void probe_mount(struct offload *job)
 static void on_renewal(struct lease_keeper *k, enum status st)
 {
     const int64_t ends_ns = k->confirmed_ns + keeper.locks.lasts_ns;
-    /* Without the right to renew it, nobody will ever continue the holders. */
-    const bool is_refused = (st == ST_DENIED || st == ST_USER_EMPTY) &&
-                            job_now_ns() > keeper.pause_ns + FS_LOCK_KILL_NS;
+    /* Without the right to renew it, nobody will ever continue the holders. If
+     * the connection itself is refused, a renewal only times out. */
+    const bool is_refused = st == ST_DENIED || st == ST_USER_EMPTY ||
+                            client_is_refused(keeper.service.client);
+    const bool has_expired = job_now_ns() > keeper.pause_ns + FS_LOCK_KILL_NS;
     if (st == ST_OK) {
         postpone_pause(ends_ns - FS_LOCK_KILL_NS);
-    } else if (st == ST_LEASE_NOT_FOUND || is_refused) {
+    } else if (st == ST_LEASE_NOT_FOUND || (is_refused && has_expired)) {
         for (size_t i = 0; i < keeper.locks.count; i++) {
             keeper.locks.files[i].is_lost = true;
         }

@@ -31,6 +31,19 @@ void keeper_set(const char *variable, const char *value)
     }
 }
 
+/* A member has no password of its own, so its environment may give one. Without
+ * the password, the keeper would ask for it and fail. */
+static void pass_login(void)
+{
+    const char *user = getenv("ETCDCTL_USER");
+    const char *password = getenv("ETCDCTL_PASSWORD");
+    const bool has_password = password != NULL && password[0] != '\0';
+    if (user != NULL && (has_password || strchr(user, ':') != NULL)) {
+        keeper_set("ETCDCTL_USER", user);
+        keeper_set("ETCDCTL_PASSWORD", password);
+    }
+}
+
 void keeper_use_member(const struct node *node, const struct server_options *o)
 {
     struct membership *m = xcalloc(1, sizeof *m);
@@ -58,6 +71,7 @@ void keeper_use_member(const struct node *node, const struct server_options *o)
         keeper_set("ETCDCTL_CACERT", o->tls.asking.ca_file);
         keeper_set("ETCDCTL_CERT", o->tls.asking.cert_file);
         keeper_set("ETCDCTL_KEY", o->tls.asking.key_file);
+        pass_login();
     }
 }
 

@@ -9,6 +9,7 @@ import os
 import signal
 import subprocess
 import sys
+from unittest import mock
 
 from harness import calls, cluster, rig, tap
 from harness.cable import Cable
@@ -253,6 +254,30 @@ def locks_outlast_a_long_restart_and_a_stop_of_the_only_member(base):
         for holder in holders:
             holder.finishes()
             take(holder.lock)
+
+
+@test(limit=120, needs=NEEDS)
+def with_passwords_a_keeper_logs_in_or_kills_the_holders(base):
+    with contextlib.ExitStack() as stack:
+        members, holders = [], []
+        for login in ({"ETCDCTL_USER": "root:pw"}, {}):
+            member = Server(rig.directory(base), arguments=("--bcrypt-cost", "4"))
+            member.mounts = [rig.directory(member.base)]
+            with mock.patch.dict(os.environ, login):
+                stack.enter_context(contextlib.closing(member)).start()
+            for words in ("user add root:pw", "user grant-role root root", "auth enable"):
+                ctl(member, *words.split())
+            members.append(member)
+            holders.append(Holder(member.base, member.mounts[0] + "/a"))
+        for member in members:
+            expect_equal(member.stop(), 0)
+            member.start()
+        kept, lost = holders
+        lost.becomes("ended")
+        lost.is_killed()
+        expect(not is_free(kept.lock), "the lock is free")
+        kept.finishes()
+        take(kept.lock)
 
 
 @test(limit=180, needs=NEEDS)
