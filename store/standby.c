@@ -14,22 +14,29 @@
 
 /* Reads a StandbyCheckpoint of lib/proto/standby.proto. A damaged one counts as
  * none. */
-static bool is_unpromoted(struct bytes checkpoint)
+static bool is_guarded(struct bytes checkpoint)
 {
-    enum { VARINT = 0, SIZED = 2, PROMOTED_TAG = 4 << 3 };
+    enum {
+        VARINT = 0,
+        SIZED = 2,
+        PROMOTED_TAG = 4 << 3,
+        GUARDED_TAG = 16 << 3
+    };
     struct reader r = reader_of(checkpoint);
-    bool is_promoted = false;
+    bool is_promoted = false, wants_guard = false;
     while (reader_ok(&r) && !reader_done(&r)) {
         const uint64_t tag = read_varint(&r);
         if (tag % 8 == SIZED) {
             (void)read_sized(&r);
         } else if (tag % 8 == VARINT) {
-            is_promoted |= read_varint(&r) != 0 && tag == PROMOTED_TAG;
+            const bool is_set = read_varint(&r) != 0;
+            is_promoted |= is_set && tag == PROMOTED_TAG;
+            wants_guard |= is_set && tag == GUARDED_TAG;
         } else {
             return false;
         }
     }
-    return reader_ok(&r) && checkpoint.size > 0 && !is_promoted;
+    return reader_ok(&r) && wants_guard && !is_promoted;
 }
 
 /* After a failed read, writes pass, and the mirror's audit finds them. */
@@ -45,7 +52,7 @@ static void read_prefixes(struct store *s)
     if (store_range(s, &spec, &memory, &all, &unused) == ST_OK) {
         s->standbys.read_revision = store_revision(s);
         for (size_t i = 0; i < all.items_count; i++) {
-            if (is_unpromoted(all.items[i].value)) {
+            if (is_guarded(all.items[i].value)) {
                 write_sized(
                     &s->standbys.prefixes,
                     bytes_after(all.items[i].key, STORE_CHECKPOINTS.size));

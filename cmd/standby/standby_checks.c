@@ -475,6 +475,7 @@ static void load(uint64_t writer)
         (ProtobufCBinaryData){prefix.size, (uint8_t *)prefix.data};
     c.must_compare |= !c.has_leases;
     c.has_leases = true;
+    c.is_guarded = true;
     c.writer = writer;
     c.sequence = 0;
     standby.saved = standby.next = c;

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """`keelfs make-mirror` between two keelfs clusters (docs/operations/STANDBY.md). rsync compares the two mounts."""
 
+import base64
 import contextlib
 import fcntl
 import json
@@ -301,6 +302,31 @@ def a_standby_refuses_other_writes_until_it_is_promoted(base):
         s.run(s.standby, "standby", "promote", "--prefix=/site/copy/")
         for root in (s.there, far.root):
             calls.put(root + "/site/copy/f", b"own")
+
+
+@test(limit=120, needs=NEEDS)
+def a_standby_of_an_older_mirror_can_be_in_use_without_a_promotion(base):
+    key, is_guarded = b"\0keelfs/standby//", b"\x80\x01\x01"  # the last field
+
+    def read(name):
+        item = gateway.post(s.standby, "kv/range", key=name)["kvs"][0]
+        return int(item["mod_revision"]), base64.b64decode(item["value"])
+
+    with sites(base) as s:
+        calls.put(s.here + "/f", b"1")
+        for _ in ("a new standby", "one that is resumed"):
+            s.start("--standby", "--prefix=/")
+            s.becomes_equal()
+            tap.wait_until(lambda: read(key)[0] > read(b"/f")[0] and read(key)[1].endswith(is_guarded), 30,
+                           "a checkpoint that has audited the file", pause=0.1)
+            s.kill()
+            status, _, error = served.keelfs("--endpoints", s.standby.url, "put", "/f", "x")
+            expect(status == 1 and "standby promote" in error, error)
+            gateway.post(s.standby, "kv/put", key=key, value=read(key)[1][:-len(is_guarded)])  # as 0.11.0 writes it
+        calls.put(s.there + "/f", b"own")
+        s.start("--standby", "--prefix=/")
+        s.stops("counts as promoted")
+        calls.put(s.there + "/f", b"own again")
 
 
 @test(limit=120, needs=NEEDS)
