@@ -310,7 +310,7 @@ class Site:
             expect_equal(m.must(NGINX_PID), pid, "the process of nginx after the conversion")
         say(m, "systemctl restart " + ("keelfs" if m in self.members else "keelfs-mount"))
         eventually(m, "keelfs status")
-        return re.findall(r"systemctl restart (keelfs-\w+@\S+)", output)
+        return re.findall(r"systemctl restart (keelfs-\w+@\S+|keelfs-report\S*)", output)
 
     def restart_units(self, m, units):
         say(m, "systemctl restart " + " ".join(units))
