@@ -112,6 +112,7 @@ def checks(directory_of=lambda build: os.path.join(TOP, build)):
                                   env={**run.COMMON_ENV, **run.TEST_ENV, "KEELFS": "build/cmd/keelfs", "KEELFS_SOAK": "1"},
                                   real=True, online=True, after=builds["build"])
                           for path in sorted(pathlib.Path(TOP, "tests/catalogue/entries").glob("*.sh"))]
+    parts["catalogue"] += [soak.pop(name) for name in list(soak) if name.startswith("real catalogue of ")]
     parts["timing"] = [with_full_workload(soak.pop(name), KEELFS_SLOW="1") for name in TIMING]
     parts["soak"] = [dataclasses.replace(job, alone=name in ALONE)
                      for name, job in soak.items() if name not in (*SEARCHES, *CONTAINED)]
