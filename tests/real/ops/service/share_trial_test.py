@@ -458,6 +458,7 @@ def the_command_can_fail_be_repeated_and_be_taken_back(_):
         expect("*.log" not in listed and "--ignore own" in listed, listed)
         printed = m.say("(umask 077; echo s3cret >/etc/app/key) && keelfs share app --publish --yes | cat")
         expect("s3cret" not in printed, "a private file goes to a log: " + printed)
+        m.must("rm /etc/app/key")
         m.edit("edited")
         m.runs("edited")
         m.say("keelfs share app --publish")
