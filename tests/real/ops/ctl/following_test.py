@@ -20,11 +20,12 @@ TABLE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../../../cm
 
 def long_running_commands():
     """Reads the command table. Three commands have the agent's connection, but end at once.
-    `leader` needs systemd, and has the connection of `register`."""
+    `leader` needs systemd, and has the connection of `register`. `closed` ends at once too, and only a stopping mount
+    can start `lock-keeper`."""
     with open(TABLE) as f:
         rows = re.findall(r'\{\.name = "([^"]+)",(.*?)\},\n', f.read(), re.S)
     return {name for name, row in rows if re.search("is_long_running|CTL_CLIENT|CTL_MOUNT", row)} - {
-        "agent add", "agent remove", "leader", "enable"}
+        "agent add", "agent remove", "leader", "enable", "closed", "lock-keeper"}
 
 
 class Running:
