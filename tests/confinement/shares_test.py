@@ -171,7 +171,7 @@ def a_local_user_has_a_share_of_the_memory_for_files(base):
 
 def responds(connection):
     with contextlib.suppress(OSError):
-        connection.sendall(b"GET /version HTTP/1.1\r\nHost: x\r\n\r\n")
+        connection.sendall(b"GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n")
         return connection.recv(4096).startswith(b"HTTP/1.1 200")
     return False
 

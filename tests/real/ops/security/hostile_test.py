@@ -251,8 +251,8 @@ def never_reads(port, goes_on):
 
 
 def http1_nonsense(port, goes_on):
-    for data in (b"GET / HTTP/1.1\r\n" + b"x: y\r\n" * 5000, b"POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 99999999\r\n\r\n",
-                 b"GET /" + b"a" * 100000, b"GET / HTTP/1.1\r\nHost: a\r\n\r\n" * 2000, b"\x16\x03\x01\x02\x00\x01"):
+    for data in (b"GET / HTTP/1.1\r\n" + b"x: y\r\n" * 5000, b"POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 99999999\r\n\r\n",
+                 b"GET /" + b"a" * 100000, b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n" * 2000, b"\x16\x03\x01\x02\x00\x01"):
         with socket.create_connection(("127.0.0.1", port), timeout=2) as s:
             s.sendall(data)
             s.recv(4096)
@@ -263,7 +263,7 @@ def json_nonsense(port, goes_on):
     for path, body in ((b"kv/range", b'{"a":[' + b"{}," * 700_000 + b"{}]}"), (b"kv/txn", b'{"a":' * 500_000),
                        (b"lease/keepalive", b"{}" * 20_000), (b"watch", b'{"create_request":{}}' * 20_000)):
         with socket.create_connection(("127.0.0.1", port), timeout=5) as s:
-            s.sendall(b"POST /v3/%s HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\n%s" % (path, len(body), body))
+            s.sendall(b"POST /v3/%s HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s" % (path, len(body), body))
             s.recv(4096)
 
 
@@ -331,7 +331,7 @@ def who_hangs_up_a_watch_in_json_leaves_nothing(base):
     try:
         for _ in range(3):
             with socket.create_connection(("127.0.0.1", server.port)) as s:
-                s.sendall(b"POST /v3/watch HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
+                s.sendall(b"POST /v3/watch HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
                 expect_created(s)
                 expect(watchers() == 1, "not one watcher")
             tap.wait_until(lambda: watchers() == 0, 5, "no watcher is left")
@@ -350,7 +350,7 @@ def what_came_with_a_watch_in_json_is_not_kept(base):
         for _ in range(60):
             s = socket.create_connection(("127.0.0.1", server.port))
             watches.append(s)
-            s.sendall(b"POST /v3/watch HTTP/1.1\r\nHost: a\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
+            s.sendall(b"POST /v3/watch HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
             expect_created(s)
         growth = server.memory_mib() - before
         note("60 watches with 3 MiB each: %.0f MiB more" % growth)
@@ -391,7 +391,7 @@ def who_half_closes_still_gets_its_answer(base):
     try:
         for path in (b"/health", b"/version", b"/readyz", b"/nothing"):
             with socket.create_connection(("127.0.0.1", server.port)) as s:
-                s.sendall(b"GET " + path + b" HTTP/1.1\r\nHost: x\r\n\r\n")
+                s.sendall(b"GET " + path + b" HTTP/1.1\r\nHost: localhost\r\n\r\n")
                 s.shutdown(socket.SHUT_WR)
                 answer = b"".join(iter(lambda: s.recv(4096), b""))
                 expect(answer.startswith(b"HTTP/1.1 404" if path == b"/nothing" else b"HTTP/1.1 200"),
