@@ -89,6 +89,7 @@ struct share_settings share_settings_of(struct arena *arena, const char *name,
         .ignore = copy(arena, variables, "IGNORE"),
         .owners = copy(arena, variables, "OWNERS"),
         .restarts = fields_has(variables, "RESTART", "yes"),
+        .keeps_own_writes = fields_has(variables, "OWN_WRITES", "local"),
         .has_trial = !fields_has(variables, "TRIAL", "no")};
     read_roots(arena, variables, &s);
     if (s.units[0] == '\0') {

@@ -25,6 +25,8 @@ struct share_settings {
     const char *owners; /* "names", "numbers", or "" if nobody has chosen */
     bool restarts;      /* a change restarts the service instead of a reload */
     bool has_trial;     /* one machine tries a change first */
+    /* What the daemon itself writes stays on this machine. */
+    bool keeps_own_writes;
 };
 
 /* Returns $KEELFS_ROOT, which precedes the paths of a share's own files, or "".
