@@ -15,7 +15,8 @@ static struct {
     /* When the current phase began, and when the line was last drawn. began_s
      * is 0 before the first update; shown_s is 0 while the line is hidden. */
     double began_s, shown_s;
-    uint64_t done;
+    uint64_t done, all;
+    bool is_seen;
 } work;
 
 static double now_s(void)
@@ -104,7 +105,8 @@ void progress_begin(const char *what, const char *unit)
     progress_end();
     work.what = what;
     work.unit = unit;
-    work.done = 0;
+    work.is_seen = progress_is_seen();
+    work.done = work.all = 0;
     work.began_s = 0;
 }
 
@@ -119,7 +121,7 @@ void progress_hide(void)
 void progress_moved(void *arg, uint64_t done, uint64_t all)
 {
     (void)arg;
-    if (work.what == NULL || !progress_is_seen()) {
+    if (work.what == NULL || !work.is_seen) {
         return;
     }
     const double now = now_s();
@@ -127,6 +129,7 @@ void progress_moved(void *arg, uint64_t done, uint64_t all)
         work.began_s = now;
     }
     work.done = done;
+    work.all = all;
     if (done == all && all > 0) {
         progress_hide();
         return;
@@ -138,6 +141,16 @@ void progress_moved(void *arg, uint64_t done, uint64_t all)
     progress_text(text, sizeof text, done, all, now - work.began_s);
     (void)fprintf(stderr, "\r%s\033[K", text);
     work.shown_s = now;
+}
+
+void progress_tick(void)
+{
+    progress_moved(NULL, work.done, work.all);
+}
+
+bool progress_has_task(void)
+{
+    return work.what != NULL;
 }
 
 void progress_end(void)

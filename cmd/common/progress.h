@@ -20,6 +20,10 @@ void progress_begin(const char *what, const char *unit);
  * phase, and reaching `all` erases the line. Updates are rate-limited here.
  * `arg` is ignored, so that the function can serve as a callback. */
 void progress_moved(void *arg, uint64_t done, uint64_t all);
+/* Repeats the last report. A caller that waits does so at this interval. */
+#define PROGRESS_TICK_NS INT64_C(250000000)
+void progress_tick(void);
+bool progress_has_task(void);
 /* Both functions erase the line, if one is shown. After progress_hide(), the
  * next progress_moved() may show it again. */
 void progress_hide(void);

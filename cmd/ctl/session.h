@@ -22,6 +22,9 @@ void session_begin(const struct args *a);
 
 /* Sets the timeout of further requests, unless --command-timeout is given. */
 void session_default_timeout(int64_t ms);
+/* For requests that go through a member's whole store. The connection's pings
+ * still detect a dead member. */
+#define SESSION_MAINTENANCE_MS ((int64_t)30 * 60 * 1000)
 
 /* Sets the author that further requests report. It is borrowed. */
 void session_set_author(struct bytes author);

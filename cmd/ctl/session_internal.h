@@ -43,6 +43,7 @@ struct session {
     const struct args *args;
     struct loop *loop;
     struct loop_timer *timer;
+    struct loop_timer *ticker; /* redraws the progress line */
     struct grpc_dialer *dialer;
     struct loop_hook hook;
     int64_t timeout_ms; /* time limit for each request */
@@ -51,6 +52,7 @@ struct session {
     struct session_error error; /* of the last unary request */
     bool is_waiting;            /* the event loop is running */
     bool timed_out;
+    bool catches_signals;
     bool has_event; /* a connection, stream or timer had an event */
 };
 extern struct session session;

@@ -3,8 +3,11 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "cmd/common/progress.h"
 #include "cmd/ctl/password.h"
+#include "cmd/ctl/prefetch.h"
 #include "cmd/ctl/session_internal.h"
+#include "cmd/ctl/wait_progress.h"
 
 #define ROOT_HINT                                                              \
     "; cannot read this machine's credentials: run the command as root, or "   \
@@ -73,6 +76,7 @@ static bool prepare_resend(const struct channel_call *q, int resends)
 static void await(struct channel_call *q, const char *path)
 {
     if (args_bool(session.args, "debug")) {
+        progress_hide();
         (void)fprintf(stderr, "%s: %s\n", session_current_endpoint(), path);
     }
     session_wait(&q->is_over, session.timeout_ms);
@@ -121,6 +125,7 @@ int session_prepare(char *ret_why, size_t size)
         if (ch->is_logged_in || session.cluster->credentials.user == NULL) {
             return GRPC_OK;
         }
+        progress_hide();
         password_complete(session.cluster->credentials.user,
                           &session.cluster->credentials.password);
         channel_login(ch, session.timeout_ms, NULL);
@@ -180,12 +185,16 @@ static struct channel_call *request_once(const char *path, struct bytes request)
     return &q;
 }
 
-/* *ret_why is valid until the next request. */
-void *session_try_bytes(const char *path, struct bytes request,
-                        const ProtobufCMessageDescriptor *response_type,
-                        const char **ret_why)
+static const struct channel_call *request_logged_in(const char *path,
+                                                    struct bytes request)
 {
-    const struct channel_call *q = request_once(path, request);
+    struct channel_call *q = prefetch_find(path, request);
+    if (q != NULL) {
+        await(q, path);
+    }
+    if (q == NULL || q->code != GRPC_OK) {
+        q = request_once(path, request);
+    }
     /* Retry in a loop: each change to users or roles makes tokens stale, and
      * one may happen between the login and the request. */
     for (int i = 0; i < LOGINS_MAX && session_drop_stale_login(q->code, q->why);
@@ -194,6 +203,25 @@ void *session_try_bytes(const char *path, struct bytes request,
             session_wait(NULL, RETRY_MS);
         }
         q = request_once(path, request);
+    }
+    return q;
+}
+
+/* *ret_why is valid until the next request. */
+void *session_try_bytes(const char *path, struct bytes request,
+                        const ProtobufCMessageDescriptor *response_type,
+                        const char **ret_why)
+{
+    /* A command that catches signals runs until it is stopped, and may have
+     * given the terminal to a child or to a screen. */
+    const bool shows_wait = session.ticker != NULL &&
+                            !session.catches_signals && !progress_has_task();
+    if (shows_wait) {
+        waiting_begin_amid_output("waiting for the cluster", NULL);
+    }
+    const struct channel_call *q = request_logged_in(path, request);
+    if (shows_wait) {
+        progress_end();
     }
     session.error = session_error_of(q);
     *ret_why = session_error_text(q->why, path, request);

@@ -1,8 +1,11 @@
 #include "cmd/ctl/wait_progress.h"
 
 #include <math.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 #include "cmd/common/progress.h"
+#include "cmd/ctl/json_result.h"
 #include "cmd/ctl/metrics_page.h"
 #include "cmd/ctl/session.h"
 
@@ -65,4 +68,13 @@ void waiting_end(void)
     waiting.page = NULL;
     waiting.timer = NULL;
     progress_end();
+}
+
+void waiting_begin_amid_output(const char *what, const char *unit)
+{
+    struct stat out;
+    if (!result_is_wanted() && fstat(STDOUT_FILENO, &out) == 0 &&
+        !S_ISFIFO(out.st_mode)) {
+        progress_begin(what, unit);
+    }
 }

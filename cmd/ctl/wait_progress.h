@@ -11,4 +11,8 @@ void waiting_begin(const char *what, const char *unit, const char *done,
                    const char *all);
 void waiting_end(void);
 
+/* Like progress_begin(), for a command that prints its results meanwhile. It
+ * shows nothing if they may go to a pager, or are JSON, which is one line. */
+void waiting_begin_amid_output(const char *what, const char *unit);
+
 #endif

@@ -35,6 +35,7 @@ struct changeset_reader changeset_reader_of(const struct selection *s)
         .focus_last = INT64_MAX,
         .after_max = MARGIN,
         .patience_events = SIZE_MAX,
+        .versions = xcalloc(1, sizeof(struct arena)),
         .all.older = OLDER_UNREAD};
     struct buf prefix = {0};
     buf_append(&prefix, s->key);
@@ -157,10 +158,87 @@ static void read_window(struct changeset_reader *r, size_t part)
     *w = event_window_read(&r->parts[part], q);
 }
 
+/* --- moving the window of a list --- */
+
+static bool moves_window(const struct changeset_reader *r)
+{
+    return r->list_length > 0 && r->events_max == 0 && r->window >= MARGIN;
+}
+
+/* Counts the events of the window up to a revision. */
+static size_t count_up_to(const struct changeset_reader *r, int64_t revision)
+{
+    size_t low = 0, high = r->all.count;
+    while (low < high) {
+        const size_t middle = low + (high - low) / 2;
+        if (r->all.events[middle].revision <= revision) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    return low;
+}
+
+/* Returns a request for the events that are not yet listed, and as many older
+ * ones. It includes all of a listed changeset that began among them, whose
+ * beginning would otherwise look like another changeset. */
+static struct window_request request_to_move(const struct changeset_reader *r)
+{
+    const size_t unlisted = count_up_to(r, r->highest);
+    struct window_request q = {
+        .history = r->history,
+        .now = r->now,
+        .named = r->all.named,
+        .first = r->start,
+        .last = r->highest < r->now ? r->highest : r->now,
+        .before_max = unlisted > MARGIN ? unlisted : MARGIN,
+        .after_max = MARGIN};
+    const struct changeset *set = r->all.newest;
+    while (set != NULL && set->first->revision > r->highest) {
+        set = set->older;
+    }
+    if (set != NULL && set->last->revision > q.last) {
+        q.last = set->last->revision;
+    }
+    q.last = q.last > q.first ? q.last : q.first;
+    /* Expect somewhat fewer than before_max events, if they are as dense as the
+     * oldest ones here. A window that is too full is read twice. */
+    const size_t sample = r->all.count < MARGIN ? r->all.count : MARGIN;
+    const int64_t sample_end =
+        sample == MARGIN ? r->all.events[sample - 1].revision : r->end;
+    const double span = 0.9 * (double)(sample_end - r->start + 1) *
+                        (double)q.before_max / (double)(sample + 1);
+    q.history.after =
+        span + 2 < (double)q.first ? q.first - (int64_t)span - 2 : 0;
+    return q;
+}
+
+static void move_window(struct changeset_reader *r)
+{
+    const struct window_request q = request_to_move(r);
+    free(r->all.events);
+    arena_fini(&r->all.arena);
+    arena_fini(r->versions);
+    for (size_t i = 0; i < r->parts_count; i++) {
+        event_window_fini(&r->windows[i]);
+        r->windows[i] = event_window_read(&r->parts[i], q);
+    }
+    fold(r);
+}
+
+/* --- choosing how to read more --- */
+
 static void read_more(struct changeset_reader *r)
 {
     if (r->before_reading != NULL) {
         r->before_reading(r);
+    }
+    r->is_lent &= r->list_length == 0;
+    r->writers_start = r->prefetched_number = 0;
+    if (moves_window(r)) {
+        move_window(r);
+        return;
     }
     if (r->window < SIZE_MAX / WINDOW_GROWTH / WINDOW_GROWTH) {
         r->window = r->window == 0 ? WINDOW_FIRST : r->window * WINDOW_GROWTH;
@@ -174,7 +252,6 @@ static void read_more(struct changeset_reader *r)
             read_window(r, i);
         }
     }
-    r->writers_start = 0;
     fold(r);
 }
 
@@ -228,10 +305,25 @@ bool versions_have_same_attributes(struct key_version a, struct key_version b)
 
 /* Keys as they were before a changeset. */
 struct page {
-    const Etcdserverpb__RangeResponse *keys;
+    Etcdserverpb__RangeResponse *keys;
     size_t at;
     bool is_last; /* no key of the path follows */
 };
+
+static Etcdserverpb__RangeRequest
+request_before(const struct changeset_reader *r, const struct changeset *set,
+               struct bytes key)
+{
+    Etcdserverpb__RangeRequest request = {0};
+    request.key = data_of(key);
+    if (set->files.count > 1 && !bytes_equal(key, r->all.named)) {
+        request.range_end = r->parts[r->parts_count - 1].end;
+    }
+    request.revision = set->first->revision - 1;
+    request.limit = set->files.count < PAGE ? (int64_t)set->files.count : PAGE;
+    request.keys_only = request.extended = request.count_bounded = true;
+    return request;
+}
 
 /* Reads the key as it was before the changeset. Its `kv` is NULL if it did not
  * exist, or is compacted. Call this in key order. */
@@ -245,15 +337,8 @@ static struct key_version read_before(const struct changeset_reader *r,
     }
     if ((p->keys == NULL || p->at == p->keys->n_kvs) && !p->is_last &&
         set->first->revision > r->compacted) {
-        Etcdserverpb__RangeRequest request = {0};
-        request.key = data_of(key);
-        if (set->files.count > 1 && !bytes_equal(key, r->all.named)) {
-            request.range_end = r->parts[r->parts_count - 1].end;
-        }
-        request.revision = set->first->revision - 1;
-        request.limit =
-            set->files.count < PAGE ? (int64_t)set->files.count : PAGE;
-        request.keys_only = request.extended = request.count_bounded = true;
+        const Etcdserverpb__RangeRequest request = request_before(r, set, key);
+        protobuf_c_message_free_unpacked((ProtobufCMessage *)p->keys, NULL);
         const char *why;
         *p = (struct page){.keys = rpc_try_range(request, &why)};
         if (p->keys == NULL && session_error().status != ST_COMPACTED) {
@@ -264,7 +349,9 @@ static struct key_version read_before(const struct changeset_reader *r,
     }
     const bool is_found = p->keys != NULL && p->at < p->keys->n_kvs &&
                           bytes_equal(bytes_in(p->keys->kvs[p->at]->key), key);
-    return is_found ? key_version_at(p->keys, p->at) : (struct key_version){0};
+    return is_found
+               ? key_version_copy(r->versions, key_version_at(p->keys, p->at))
+               : (struct key_version){0};
 }
 
 /* Returns true if only the older state can tell a new name from an exchange. */
@@ -273,6 +360,13 @@ static bool may_hide_exchange(const struct changeset_reader *r,
 {
     return event_may_replace(e) && !e->is_along && e->previous == NULL &&
            e->partner == NULL && r->all.older != OLDER_NONE;
+}
+
+/* The window omits further writes to a key with a lease. */
+static bool window_has_version_before(const struct key_event *e)
+{
+    return e->previous != NULL && e->previous->result.kv != NULL &&
+           e->previous->result.kv->lease == 0;
 }
 
 /* Returns the version that the changeset replaced. Call it in key order. */
@@ -285,11 +379,8 @@ static struct key_version version_before(const struct changeset_reader *r,
     if (event_creates(f->first)) {
         return (struct key_version){0};
     }
-    /* The window omits further writes to a key with a lease. */
-    const struct key_event *previous = f->first->previous;
-    if (previous != NULL && previous->result.kv != NULL &&
-        previous->result.kv->lease == 0) {
-        return previous->result;
+    if (window_has_version_before(f->first)) {
+        return f->first->previous->result;
     }
     const struct key_version old = read_before(r, set, f->node.key, p);
     return old.kv != NULL ? old : (struct key_version){.kv = &unknown};
@@ -304,10 +395,13 @@ static bool renames_own_file(const struct key_event *e)
     request.revision = e->revision - 1;
     request.keys_only = request.extended = request.authors = true;
     const char *why;
-    const Etcdserverpb__RangeResponse *r = rpc_try_range(request, &why);
-    return r != NULL && r->n_authors == 1 && r->n_extras == 1 &&
-           r->extras[0]->written_ns == 0 /* it was not moved there */ &&
-           bytes_equal(author_in(r->authors[0]), e->author);
+    Etcdserverpb__RangeResponse *r = rpc_try_range(request, &why);
+    const bool is_own =
+        r != NULL && r->n_authors == 1 && r->n_extras == 1 &&
+        r->extras[0]->written_ns == 0 /* it was not moved there */ &&
+        bytes_equal(author_in(r->authors[0]), e->author);
+    protobuf_c_message_free_unpacked((ProtobufCMessage *)r, NULL);
+    return is_own;
 }
 
 static bool has_effect(const struct changeset_reader *r,
@@ -327,6 +421,39 @@ static bool has_effect(const struct changeset_reader *r,
             !renames_own_file(f->last));
 }
 
+/* A client's put counts even if it repeats the value. Otherwise the list could
+ * stay empty for a million revisions. */
+static bool is_clients_put(const struct changed_file *f)
+{
+    return f->progress != FILE_UNWRITTEN && !author_has_bursts(f->last->author);
+}
+
+/* Sends the first request of keep_net_effect() for the next sets of a list. */
+static void prefetch_versions(struct changeset_reader *r,
+                              const struct changeset *set)
+{
+    int64_t keys = 0;
+    prefetch_drop(&r->prefetch);
+    for (; set != NULL && keys < PREFETCH_KEYS && keys < r->list_length &&
+           set->last->revision >= r->lowest;
+         set = set->older) {
+        r->prefetched_number = set->last->revision;
+        each_changed_file (f, &set->files) {
+            const bool is_read =
+                may_hide_exchange(r, f->first) ||
+                !(is_clients_put(f) || event_creates(f->first) ||
+                  window_has_version_before(f->first));
+            if (is_read && !set->is_net &&
+                set->first->revision > r->compacted) {
+                prefetch_range(&r->prefetch,
+                               request_before(r, set, f->node.key));
+                keys += (int64_t)set->files.count;
+                break;
+            }
+        }
+    }
+}
+
 /* Returns false if no file is left. */
 static bool keep_net_effect(const struct changeset_reader *r,
                             struct changeset *set)
@@ -340,11 +467,7 @@ static bool keep_net_effect(const struct changeset_reader *r,
             f->first->replaces =
                 read_before(r, set, f->node.key, &page).kv != NULL;
         }
-        /* A client's put counts even if it repeats the value. Otherwise the
-         * list could stay empty for a million revisions. */
-        const bool is_put = f->progress != FILE_UNWRITTEN &&
-                            !author_has_bursts(f->last->author);
-        if (is_put) {
+        if (is_clients_put(f)) {
             continue;
         }
         f->before = version_before(r, set, f, &page);
@@ -352,6 +475,7 @@ static bool keep_net_effect(const struct changeset_reader *r,
             omap_remove(&set->files, &f->node);
         }
     }
+    protobuf_c_message_free_unpacked((ProtobufCMessage *)page.keys, NULL);
     set->is_net = true;
     return set->files.count > 0;
 }
@@ -399,7 +523,10 @@ static bool may_continue_unread(struct changeset_reader *r,
         struct writer_search search = {r->history, r};
         search.history.since_ns = r->all.older_ns - CHANGESET_STALL_NS;
         search.history.visit = note_writer;
-        r->writers = (struct omap){0};
+        for (struct omap_node *n; (n = omap_first(&r->writers)) != NULL;) {
+            omap_remove(&r->writers, n);
+            free(n);
+        }
         r->writers_start = r->start;
         history_read(s->from, s->end, r->start, &search.history);
     }
@@ -409,7 +536,9 @@ static bool may_continue_unread(struct changeset_reader *r,
 static bool needs_wider_window(struct changeset_reader *r,
                                const struct changeset *set)
 {
-    return r->all.older == OLDER_UNREAD && r->window < r->patience_events &&
+    const size_t searched =
+        moves_window(r) ? count_up_to(r, set->last->revision) : r->window;
+    return r->all.older == OLDER_UNREAD && searched < r->patience_events &&
            (set->is_cut || may_continue_unread(r, set));
 }
 
@@ -435,6 +564,10 @@ struct changeset *changeset_next(struct changeset_reader *r)
         } else {
             r->highest = set->last->revision - 1;
             set->is_cut |= set->first->revision <= r->compacted;
+            if (r->prefetched_number == 0 ||
+                set->last->revision < r->prefetched_number) {
+                prefetch_versions(r, set);
+            }
             if (keep_net_effect(r, set)) {
                 r->is_lent = true;
                 return set;

@@ -1,9 +1,10 @@
 /* Reads the changesets of a path, newest first. It reads a window of the
  * history, and a wider one whenever a changeset may begin earlier. All results
- * stay valid. */
+ * stay valid, except in a list. */
 #ifndef CMD_HISTORY_CHANGESET_READER_H
 #define CMD_HISTORY_CHANGESET_READER_H
 
+#include "cmd/ctl/prefetch.h"
 #include "cmd/history/event_window.h"
 #include "lib/kv/attr_record.h"
 
@@ -20,7 +21,7 @@ struct changeset_reader {
     int64_t now;
     int64_t compacted; /* the oldest remaining revision, or 0 */
 
-    /* The caller may set these six. Numbers range from `lowest` to `highest`.
+    /* The caller may set these seven. Numbers range from `lowest` to `highest`.
      * Once the window has patience_events, a cut changeset is returned as it
      * is. */
     int64_t lowest, highest;
@@ -28,6 +29,9 @@ struct changeset_reader {
     size_t events_max; /* the search ends at this window; 0: never */
     int64_t since_ns;  /* older changesets are not needed */
     void (*before_reading)(struct changeset_reader *r); /* which can be slow */
+    /* If set, the caller lists up to this many changesets, and needs none of
+     * them after before_reading(). The window then moves instead of growing. */
+    int64_t list_length;
 
     /* The window lies around these revisions, or at the end of the history. */
     int64_t focus_first, focus_last;
@@ -40,6 +44,10 @@ struct changeset_reader {
     int64_t writers_start;
     struct changesets all;
     struct changeset *next;
+    struct arena *versions; /* the older ones that were read for `all` */
+    /* A list reads those ahead, for the changesets down to this number. */
+    struct prefetch prefetch;
+    int64_t prefetched_number;
 };
 
 /* Ends the process if the user may read nothing of the selection. */

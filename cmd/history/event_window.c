@@ -52,28 +52,33 @@ struct key_event key_event_of(const struct change *c)
     return e;
 }
 
-/* Copies the fields that changesets need. */
-static void keep(struct event_window *w, struct key_event e)
+struct key_version key_version_copy(struct arena *arena, struct key_version v)
 {
-    const struct key_version v = e.result;
-    e.key = arena_copy(&w->arena, e.key);
-    e.other_name = arena_copy(&w->arena, e.other_name);
+    struct key_version copy = {0};
     if (v.kv != NULL) {
-        Mvccpb__KeyValue *kv = arena_get(&w->arena, sizeof *kv);
+        Mvccpb__KeyValue *kv = arena_get(arena, sizeof *kv);
         *kv = (Mvccpb__KeyValue){.create_revision = v.kv->create_revision,
                                  .version = v.kv->version,
                                  .lease = v.kv->lease};
-        e.result.kv = kv;
+        copy.kv = kv;
     }
     if (v.extra != NULL) {
-        Etcdserverpb__Extra *extra = arena_get(&w->arena, sizeof *extra);
+        Etcdserverpb__Extra *extra = arena_get(arena, sizeof *extra);
         *extra = (Etcdserverpb__Extra){
-            .attrs = data_of(arena_copy(&w->arena, bytes_in(v.extra->attrs))),
+            .attrs = data_of(arena_copy(arena, bytes_in(v.extra->attrs))),
             .attrs_only = v.extra->attrs_only,
             .value_size = v.extra->value_size,
             .value_sum = v.extra->value_sum};
-        e.result.extra = extra;
+        copy.extra = extra;
     }
+    return copy;
+}
+
+static void keep(struct event_window *w, struct key_event e)
+{
+    e.key = arena_copy(&w->arena, e.key);
+    e.other_name = arena_copy(&w->arena, e.other_name);
+    e.result = key_version_copy(&w->arena, e.result);
     array_grow(w->events, w->count, w->capacity);
     w->events[w->count++] = e;
 }

@@ -33,6 +33,8 @@ struct event_window event_window_read(const struct selection *s,
                                       struct window_request request);
 void event_window_fini(struct event_window *w);
 
+/* Copies the fields that changesets need. */
+struct key_version key_version_copy(struct arena *arena, struct key_version v);
 /* The result points into the change. */
 struct key_event key_event_of(const struct change *c);
 

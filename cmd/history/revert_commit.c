@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "cmd/common/progress.h"
 #include "cmd/ctl/binary_data.h"
 #include "cmd/ctl/commands/keys.h"
 #include "cmd/ctl/json_result.h"
@@ -397,7 +398,9 @@ struct revert_result revert_in_batches(struct revert_plan *plan,
     struct steps s = steps_in_safe_order(plan);
     size_t done = 0, keys = 0, transactions = 0, count_max = REVERTS_MAX;
     int64_t revision = 0;
+    progress_begin("writing", "keys");
     while (done < s.count) {
+        progress_moved(NULL, done, s.count);
         const struct step *next = s.list + done;
         const size_t left = s.count - done;
         const size_t count =
@@ -425,6 +428,7 @@ struct revert_result revert_in_batches(struct revert_plan *plan,
         }
         ctl_fail(CTL_ERROR, "%s; %s", why, state);
     }
+    progress_end();
     free(s.list);
     return (struct revert_result){keys, transactions, revision};
 }

@@ -9,6 +9,8 @@
 
 /* Each version costs a request. A key with more versions counts as exposed. */
 #define VERSIONS_MAX 10000
+/* This many versions of each file are read together with those of others. */
+#define VERSIONS_AHEAD 8
 
 typedef bool widens_fn(const struct revert_entry *e,
                        const struct revert_version *earlier,
@@ -155,4 +157,53 @@ bool revert_needs_new_inode(struct revert_plan *plan,
     const uint32_t readers = mode_of(&e->old) & 0044;
     return (readers != 0044 && has_widened(plan, e, widens_permissions)) ||
            (readers != 0 && has_left_protection(plan, e));
+}
+
+/* --- reading ahead --- */
+
+static bool may_need_versions(const struct revert_plan *plan,
+                              const struct revert_entry *e)
+{
+    const struct revert_entry *d;
+    size_t at = 0;
+    if (e->action != REVERT_PUT || e->now.kv == NULL ||
+        revert_is_marker(e->key)) {
+        return false;
+    }
+    bool is_private = (mode_of(&e->old) & 0044) != 0044;
+    while (!is_private && (d = revert_plan_parent(plan, e->key, &at)) != NULL) {
+        is_private = revert_is_private(&d->old);
+    }
+    return is_private;
+}
+
+void revert_prefetch_versions(struct revert_plan *plan, size_t first,
+                              struct prefetch *p)
+{
+    const struct revert_entry *entries = plan->entries + first;
+    const size_t left = plan->count - first;
+    const size_t count = left < PREFETCH_KEYS ? left : PREFETCH_KEYS;
+    int64_t written[PREFETCH_KEYS]; /* the oldest known version's revision */
+    for (size_t i = 0; i < count; i++) {
+        written[i] = may_need_versions(plan, &entries[i])
+                         ? entries[i].now.kv->mod_revision
+                         : 0;
+    }
+    for (int depth = 0; depth < VERSIONS_AHEAD; depth++) {
+        for (size_t i = 0; i < count; i++) {
+            if (written[i] > plan->to) {
+                revert_plan_prefetch(p, entries[i].key, written[i] - 1);
+            }
+        }
+        for (size_t i = 0; i < count; i++) {
+            if (written[i] > plan->to) {
+                Etcdserverpb__RangeResponse *r;
+                const struct revert_version v =
+                    revert_plan_read(plan, entries[i].key, written[i] - 1, &r);
+                written[i] =
+                    is_same_inode(&v, &entries[i].now) ? v.kv->mod_revision : 0;
+                protobuf_c_message_free_unpacked(&r->base, NULL);
+            }
+        }
+    }
 }

@@ -15,5 +15,9 @@ bool revert_needs_new_inode(struct revert_plan *plan,
                             const struct revert_entry *e);
 /* Returns a random inode number, as a mount chooses for a new file. */
 uint64_t revert_new_inode_number(void);
+/* Requests the earlier versions that revert_needs_new_inode() is likely to read
+ * for PREFETCH_KEYS entries, from the one at `first` on. */
+void revert_prefetch_versions(struct revert_plan *plan, size_t first,
+                              struct prefetch *p);
 
 #endif

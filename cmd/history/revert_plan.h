@@ -8,6 +8,7 @@
 #ifndef CMD_HISTORY_REVERT_PLAN_H
 #define CMD_HISTORY_REVERT_PLAN_H
 
+#include "cmd/ctl/prefetch.h"
 #include "cmd/history/selection.h"
 #include "lib/base/omap.h"
 #include "lib/kv/attr_record.h"
@@ -102,6 +103,12 @@ struct revert_entry *revert_plan_parent(const struct revert_plan *plan,
 struct revert_version
 revert_plan_read(struct revert_plan *plan, struct bytes key, int64_t revision,
                  Etcdserverpb__RangeResponse **ret_response);
+/* Sends the request of a later revert_plan_read(). */
+void revert_plan_prefetch(struct prefetch *p, struct bytes key,
+                          int64_t revision);
+/* Returns the size of the version's value, or an assumed one. */
+uint64_t revert_size_to_read(const struct revert_plan *plan,
+                             const struct revert_version *v);
 /* Counts the current names of a hard-linked file below a directory. */
 size_t revert_plan_count_names(struct revert_plan *plan,
                                struct revert_entry *directory,

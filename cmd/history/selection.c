@@ -29,18 +29,23 @@ struct selection select_keys(const char *argument, struct bytes key,
     return s;
 }
 
+Etcdserverpb__RangeRequest selection_first_request(const struct selection *s,
+                                                   int64_t revision)
+{
+    return (Etcdserverpb__RangeRequest){.key = s->from,
+                                        .range_end = s->end,
+                                        .revision = revision,
+                                        .keys_only = true,
+                                        .limit = 1,
+                                        .count_bounded = true};
+}
+
 const Etcdserverpb__RangeResponse *
 selection_read_first(const struct selection *s, int64_t revision)
 {
     const char *why;
-    Etcdserverpb__RangeRequest request = {0};
-    request.key = s->from;
-    request.range_end = s->end;
-    request.revision = revision;
-    request.keys_only = true;
-    request.limit = 1;
-    request.count_bounded = true;
-    const Etcdserverpb__RangeResponse *r = rpc_try_range(request, &why);
+    const Etcdserverpb__RangeResponse *r =
+        rpc_try_range(selection_first_request(s, revision), &why);
     const enum status st = session_error().status;
     if (r == NULL && st != ST_DENIED && st != ST_COMPACTED &&
         st != ST_FUTURE_REVISION) {

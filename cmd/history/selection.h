@@ -45,6 +45,9 @@ struct selection select_keys(const char *argument, struct bytes key,
  * or if the revision is not available: the command reports that later. */
 const Etcdserverpb__RangeResponse *
 selection_read_first(const struct selection *s, int64_t revision);
+/* Returns the request that selection_read_first() sends. */
+Etcdserverpb__RangeRequest selection_first_request(const struct selection *s,
+                                                   int64_t revision);
 
 /* Resolves the argument. Call session_begin() first. If it is both a key and a
  * path, says that it is taken as the key. Ends the process if it is a path on

@@ -27,6 +27,7 @@ int ctl_compaction(const struct args *a)
     request.physical = args_bool(a, "physical");
     session_begin(a);
     if (request.physical) {
+        session_default_timeout(SESSION_MAINTENANCE_MS);
         waiting_begin("compacting", "versions",
                       "etcd_debugging_mvcc_db_compaction_keys_total", NULL);
     }

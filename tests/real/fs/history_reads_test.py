@@ -5,6 +5,7 @@ import base64
 import contextlib
 import http.client
 import json
+import os
 import subprocess
 import sys
 import time
@@ -15,7 +16,7 @@ from harness.change_examples import changes, shell
 from harness.tap import expect, expect_equal, test
 from private_test import served
 from revert_test import run
-from swap_test import Relay
+from swap_test import HEADERS, Relay
 from undo_advice_test import flood
 
 tap.TESTS.clear()  # those of the imported files
@@ -39,6 +40,64 @@ def requests_of(server, *words):
     relay.allowed = PLENTY
     run(relay, *words)
     return PLENTY - relay.allowed
+
+
+class RoundTrips(Relay):
+    """Counts the client's writes that carry requests. A busy machine can only merge them."""
+    count = 0
+
+    def pass_requests(self, near, far):
+        stream, at = b"", 24  # after the preface
+        with contextlib.suppress(OSError):
+            while data := near.recv(1 << 20):
+                stream += data
+                kinds = set()
+                while at + 9 <= len(stream):
+                    kinds.add(stream[at + 3])
+                    at += 9 + int.from_bytes(stream[at:at + 3], "big")
+                self.count += HEADERS in kinds
+                far.sendall(data)
+
+
+@test(limit=120)
+def many_files_share_their_round_trips(base):
+    with served(base) as (server, (root, _)):
+        def expect_few(*words):
+            relay = RoundTrips(server.port)
+            output = run(relay, *words).stdout
+            expect(relay.count <= 30, "%s takes %d round trips" % (words, relay.count))
+            return output
+
+        shell("mkdir d; cd d; umask 077; for n in {100..199}; do echo old >$n.conf; echo same >$n.txt; done", root)
+        good = calls.revision(root)
+        remote.run("--endpoints", server.endpoint, "txn", check=True,
+                   input="\n" + "".join("put /d/%d.conf new\n" % n for n in range(100, 200)) + "\n\n")
+        expect_equal(expect_few("changes", "/d", "--diff", "-n", 1).count("\n-old\n"), 100)
+        expect_equal(expect_few("diff", good, "/d/").count("\n-old\n"), 100)
+        expect_few("undo", "/d", good + 1, "--yes")
+        run(server, "del", "--prefix", "/d/")
+        expect_few("undo", "/d", calls.revision(root), "--yes")
+        run(server, "del", "--prefix", "/d/")
+        expect_few("revert", "/d/", "--prefix", "--to", good, "--non-atomic")
+        expect_equal(calls.read(root + "/d/199.conf"), b"old\n")
+
+
+@test(limit=300)
+def a_long_list_has_every_change_and_needs_no_more_memory(base):
+    with served(base) as (server, (root, _)):
+        shell("echo 1 >f; sleep 1.1; echo 2 >f", root)
+        first, peaks = calls.revision(root), []
+        flood(server, 40000)
+        undo(server, "/f", first, "--yes")
+        for writes in (20000, 60000):
+            flood(server, writes)
+            command = [rig.keelfs(), "--endpoints", server.endpoint, "changes", "-n", "0"]
+            with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
+                rows = process.stdout.read().splitlines()
+                peaks.append(os.wait4(process.pid, 0)[2].ru_maxrss)
+            expect_equal([int(row.split()[0]) for row in rows[:-1]], list(range(calls.revision(root), first - 1, -1)))
+            expect("undone by" in rows[-2], rows[-2])
+        tap.expect_rate(peaks[1] < 1.2 * peaks[0], "twice the history takes %s kB" % peaks)
 
 
 @test(limit=120)

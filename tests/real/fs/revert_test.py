@@ -157,19 +157,17 @@ def patch_applies_the_output_of_diff(base):
               "echo 1 >becomes-link; ln -s long becomes-file; ln -s long link; seq 3 >$(printf 'c\\001d'); "
               "echo 1 >'space '", root)
         before = calls.revision(root)
-        for copy in ("with", "without"):
-            shutil.copytree(root + "/t", "%s/%s/t" % (base, copy), symlinks=True)
+        shutil.copytree(root + "/t", base + "/copy/t", symlinks=True)
         shell("cd t; sed -i '3d; 190s/$/ on/' long; printf 6 >>'a b'; chmod 600 mode 'mode 2'; rm gone removed; : >empty; "
               "ln -sf long becomes-link; rm becomes-file; echo 2 >becomes-file; ln -sf mode link; echo 4 >>c?d; "
               "mkdir -p new/sub; echo 3 >new/sub/run; chmod 755 new/sub/run; echo 2 >'space '", root)
-        for copy, path in (("with", os.environ["PATH"]), ("without", base)):
-            done = subprocess.run([rig.keelfs(), "--endpoints", server.endpoint, "diff", str(before), "/t/"],
-                                  capture_output=True, check=True, env={"PATH": path, **rig.SANITIZERS})
-            expect_equal(b"install diffutils" in done.stderr, copy == "without", "the warning %s diffutils" % copy)
-            patched = subprocess.run(["patch", "-p1", "--force", "-d", "%s/%s" % (base, copy)], input=done.stdout,
-                                     capture_output=True)
-            expect_equal(patched.returncode, 0, "the status of patch: %s" % (patched.stdout + patched.stderr))
-            expect_equal(listing("%s/%s/t" % (base, copy)), listing(root + "/t"), "the files, %s diffutils" % copy)
+        done = subprocess.run([rig.keelfs(), "--endpoints", server.endpoint, "diff", str(before), "/t/"],
+                              capture_output=True, check=True, env={"PATH": base, **rig.SANITIZERS})
+        expect_equal(done.stderr, b"", "the messages without diffutils")
+        patched = subprocess.run(["patch", "-p1", "--force", "-d", base + "/copy"], input=done.stdout,
+                                 capture_output=True)
+        expect_equal(patched.returncode, 0, "the status of patch: %s" % (patched.stdout + patched.stderr))
+        expect_equal(listing(base + "/copy/t"), listing(root + "/t"), "the files")
 
 
 @test(limit=60)
