@@ -135,19 +135,19 @@ static bool restore_output(const struct earlier *e)
 /* Nothing is guessed, because the name is also that of an election's lock. */
 static _Noreturn void refuse_service(struct instance *i)
 {
-    scoped_buf names = {0};
+    scoped_buf text = {0};
     struct units found;
-    const enum status st = search_units(&i->arena, i->name, &found, NULL);
-    for (size_t n = 0; st == ST_OK && n < found.count; n++) {
-        if (found.all[n].load == LOAD_LOADED) {
-            buf_printf(&names, "%s%s",
-                       names.size > 0 ? " or " : ": did you mean ",
-                       found.all[n].id);
-        }
+    struct fault why;
+    ctl_check(search_units(&i->arena, i->name, &found, &why), &why);
+    for (size_t n = 0; n < found.count; n++) {
+        buf_printf(&text, "%s%s", n > 0 ? " or " : "", found.all[n].id);
     }
-    ctl_fail(CTL_ERROR, "%s is missing, masked or invalid%s%s", i->service,
-             buf_text(&names),
-             names.size > 0 ? "?" : ": see 'systemctl list-unit-files'");
+    if (found.count > 0) {
+        ctl_fail(CTL_ERROR, "%s is missing or masked: did you mean %s?",
+                 i->service, buf_text(&text));
+    }
+    search_explain(i->name, &text);
+    ctl_fail(CTL_ERROR, "%s", buf_text(&text));
 }
 
 /* Each name of a service has its own lock, and would have its own leader. */

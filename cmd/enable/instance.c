@@ -8,7 +8,7 @@
 
 #include "cmd/ctl/message.h"
 #include "cmd/enable/commands.h"
-#include "cmd/local/units.h"
+#include "cmd/local/service_search.h"
 #include "lib/base/comma_list.h"
 #include "lib/base/text.h"
 #include "lib/pki/env_file.h"
@@ -97,6 +97,23 @@ const char *instance_text(struct instance *i, const char *format, ...)
     return arena_text(&i->arena, bytes_of(text));
 }
 
+/* A package with one service stands for that service, so that every machine
+ * takes the same lock. */
+static const char *find_service(struct instance *i, const char *name)
+{
+    const char *own = instance_text(i, "%s.service", name);
+    const struct unit *unit = unit_read_one(&i->arena, own);
+    struct units found;
+    if (unit == NULL || unit->load != LOAD_NOT_FOUND ||
+        file_exists(i->dir, instance_text(i, "%s.env", name)) ||
+        search_units(&i->arena, name, &found, NULL) != ST_OK ||
+        found.count != 1 || strchr(found.all->id, '@') != NULL) {
+        return name;
+    }
+    const char *id = found.all->id;
+    return instance_text(i, "%.*s", (int)(strlen(id) - strlen(".service")), id);
+}
+
 void instance_open(struct instance *i, const struct args *a)
 {
     scoped_buf name = {0};
@@ -117,10 +134,13 @@ void instance_open(struct instance *i, const struct args *a)
     }
     *i = (struct instance){.kind = (enum instance_kind)k};
     machine_open(&i->machine);
+    i->dir = instance_text(i, "%s/%s", i->machine.etc, kinds[k].unit);
     i->name = arena_text(&i->arena, buf_bytes(&name));
+    if (i->kind != KIND_RENDERING && i->machine.has_systemd) {
+        i->name = find_service(i, i->name);
+    }
     i->title = instance_text(i, "The %s of %s", kinds[k].word, i->name);
     i->unit = instance_text(i, "keelfs-%s@%s.service", kinds[k].unit, i->name);
-    i->dir = instance_text(i, "%s/%s", i->machine.etc, kinds[k].unit);
     i->file = instance_text(i, "%s.env", i->name);
     if (i->kind != KIND_RENDERING) {
         i->service = instance_text(i, "%s.service", i->name);

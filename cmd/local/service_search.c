@@ -1,31 +1,16 @@
 #include "cmd/local/service_search.h"
 
 #include <fnmatch.h>
-#include <sys/stat.h>
 
-#include "cmd/common/child.h"
 #include "lib/base/safe_path.h"
 #include "lib/base/text.h"
-#include "lib/pki/records.h"
+
+#define CANDIDATES_MAX 12
 
 static bool matches(const char *pattern, const char *text)
 {
     return fnmatch(pattern, text, FNM_EXTMATCH) == 0;
 }
-
-/* Runs a program, and appends each word of its output with a NUL. */
-static void capture_words(const char *const *command, struct buf *to)
-{
-    if (!child_capture(command, to)) {
-        buf_clear(to);
-    }
-    buf_append_byte(to, 0);
-    for (size_t i = 0; i < to->size; i++) {
-        to->data[i] = strchr(" \t\n", to->data[i]) != NULL ? 0 : to->data[i];
-    }
-}
-
-/* --- the units --- */
 
 struct search {
     struct arena *arena;
@@ -52,31 +37,101 @@ static struct units read_loaded(struct search *s, const struct buf *names)
     return loaded;
 }
 
-/* A package also has jobs, which are no daemons unless it has nothing else. */
-static struct units search_package(struct search *s, const char *name)
+bool search_is_in_use(const struct unit *unit)
 {
-    scoped_buf files = {0}, names = {0};
-    capture_words((const char *[]){"dpkg-query", "-L", "--", name, NULL},
-                  &files);
-    registry_each (file, &files) {
-        const bool is_script = matches("/etc/init.d/?*", file);
-        if (is_script ||
-            matches("*/systemd/system/+([!/])[!@].service", file)) {
-            buf_printf(&names, "%s%s", safe_path_last(file),
-                       is_script ? ".service" : "");
-            buf_append_byte(&names, 0);
+    const bool serves_a_connection =
+        strchr(unit->id, '@') != NULL && unit->triggered_by.size > 0;
+    return !serves_a_connection && !unit_is_job(unit) &&
+           (unit->is_enabled || unit_state_of(unit) != UNIT_STOPPED);
+}
+
+void search_templates(const struct dpkg *d, const struct buf *packages,
+                      struct buf *to)
+{
+    dpkg_each_file (f, d) {
+        if (matches("*/systemd/system/+([!/])@.service", f->path) &&
+            unit_list_has(packages, f->package)) {
+            scoped_buf pattern = {0};
+            const char *file = safe_path_last(f->path);
+            buf_printf(&pattern, "%.*s@*.service", (int)strcspn(file, "@"),
+                       file);
+            unit_list_add(to, buf_text(&pattern));
         }
     }
+}
+
+static void add_services(const struct dpkg *d, const struct buf *packages,
+                         struct buf *to)
+{
+    dpkg_each_file (f, d) {
+        const bool is_script = matches("/etc/init.d/?*", f->path);
+        const bool is_unit =
+            matches("*/systemd/system/+([!/])[!@].service", f->path);
+        if ((is_script || is_unit) && unit_list_has(packages, f->package)) {
+            scoped_buf name = {0};
+            buf_printf(&name, "%s%s", safe_path_last(f->path),
+                       is_script ? ".service" : "");
+            unit_list_add(to, buf_text(&name));
+        }
+    }
+}
+
+static bool is_part_of(const struct unit *unit, const struct units *groups)
+{
+    bool is = false;
+    for (size_t i = 0; i < groups->count; i++) {
+        is |= unit_is_group(&groups->all[i]) &&
+              unit_list_has(&groups->all[i].consists_of, unit->id);
+    }
+    return is;
+}
+
+/* Packages also have jobs, which are no daemons unless there is nothing else.
+ */
+static struct units search_packages(struct search *s, const struct dpkg *d,
+                                    const struct buf *packages)
+{
+    scoped_buf names = {0};
+    add_services(d, packages, &names);
+    search_templates(d, packages, &names);
     const struct units all = read_loaded(s, &names);
     struct units daemons = {
         .all = arena_new(s->arena, all.count + 1, sizeof *all.all)};
+    struct units jobs = {.all = all.all};
     for (size_t i = 0; i < all.count; i++) {
-        if (all.all[i].type != UNIT_TYPE_ONESHOT ||
-            unit_is_group(&all.all[i])) {
-            daemons.all[daemons.count++] = all.all[i];
+        const struct unit *unit = &all.all[i];
+        const bool is_instance = strchr(unit->id, '@') != NULL;
+        if (is_instance
+                ? search_is_in_use(unit) && !is_part_of(unit, &all)
+                : unit->type != UNIT_TYPE_ONESHOT || unit_is_group(unit)) {
+            daemons.all[daemons.count++] = *unit;
         }
     }
-    return daemons.count > 0 ? daemons : all;
+    for (size_t i = 0; daemons.count == 0 && i < all.count; i++) {
+        if (strchr(all.all[i].id, '@') == NULL) {
+            jobs.all[jobs.count++] = all.all[i];
+        }
+    }
+    return daemons.count > 0 ? daemons : jobs;
+}
+
+static struct units search_package(struct search *s, const char *name)
+{
+    scoped_buf own = {0}, family = {0};
+    const struct dpkg d = dpkg_read(s->arena);
+    dpkg_add_family(&d, name, &family);
+    unit_list_add(&own, name);
+    const struct units found = search_packages(s, &d, &own);
+    return found.count > 0 ? found : search_packages(s, &d, &family);
+}
+
+static bool has_instance(const struct units *units)
+{
+    bool has = false;
+    for (size_t i = 0; i < units->count; i++) {
+        has |= strchr(units->all[i].id, '@') != NULL;
+    }
+    return has;
 }
 
 static struct units search_versions(struct search *s, const char *name)
@@ -110,11 +165,13 @@ static struct units search_all(struct search *s, const char *name)
     buf_printf(&own, "%s.service", name);
     buf_append_byte(&own, 0);
     const struct units named = read_loaded(s, &own);
-    if (s->status != ST_OK || units_find(&named, buf_text(&own)) != NULL) {
+    const struct unit *exact = units_find(&named, buf_text(&own));
+    if (s->status != ST_OK ||
+        (exact != NULL && unit_state_of(exact) != UNIT_STOPPED)) {
         return named;
     }
     const struct units packaged = search_package(s, name);
-    if (packaged.count > 0) {
+    if (exact != NULL ? has_instance(&packaged) : packaged.count > 0) {
         return packaged;
     }
     return named.count > 0 ? named : search_versions(s, name);
@@ -128,118 +185,61 @@ enum status search_units(struct arena *arena, const char *name,
     return s.status;
 }
 
-/* --- the directory --- */
+/* --- refusals --- */
 
-static bool is_directory(const char *path)
+/* Appends the services with this name in theirs, and its packages' templates.
+ */
+static void put_candidates(const struct dpkg *d, const char *name,
+                           struct buf *to)
 {
-    struct stat file;
-    return stat(path, &file) == 0 && S_ISDIR(file.st_mode);
-}
-
-/* Whether the path is in a folder in which many packages keep files. */
-static bool is_common(const char *path)
-{
-    return matches("/etc/@(default|sysconfig|systemd|cron.*|ssl|pki|security|"
-                   "network|ppp|ufw|logcheck|resolvconf|dhcp|NetworkManager|"
-                   "dbus-1|udev|apt|alternatives|xdg|+([!/]).d)?(/*)",
-                   path);
-}
-
-static const char *named_directory(struct arena *arena, const char *name)
-{
-    static const char *const suffixes[] = {"", ".d"};
-    for (size_t i = 0; i < count_of(suffixes); i++) {
-        scoped_buf path = {0};
-        buf_printf(&path, "/etc/%s%s", name, suffixes[i]);
-        if (is_directory(buf_text(&path))) {
-            return arena_text(arena, buf_bytes(&path));
+    scoped_buf services = {0}, family = {0}, names = {0};
+    size_t count = 0;
+    dpkg_add_family(d, name, &family);
+    search_templates(d, &family, &names);
+    systemctl_list_services(&services);
+    registry_each (service, &services) {
+        if (strcasestr(service, name) != NULL &&
+            !matches("@(keelfs*|*@.service)", service)) {
+            unit_list_add(&names, service);
         }
     }
-    return NULL;
-}
-
-/* The unit's name without its instance and its suffix. */
-static const char *stem_of(struct arena *arena, const struct unit *unit)
-{
-    char *stem = arena_text(arena, bytes_of(unit->id));
-    char *end = strchr(stem, '@');
-    end = end != NULL ? end : strrchr(stem, '.');
-    if (end != NULL) {
-        *end = '\0';
-    }
-    return stem;
-}
-
-static const char *argument_directory(struct arena *arena,
-                                      const struct unit *unit)
-{
-    const char *at = unit->exec_start;
-    while ((at = strstr(at + 1 - (*at == '\0'), "/etc/")) != NULL) {
-        char *path = arena_text(
-            arena, (struct bytes){(const uint8_t *)at, strcspn(at, " ")});
-        if (!is_directory(path)) {
-            *strrchr(path, '/') = '\0';
-        }
-        if (strchr(" =", at[-1]) != NULL && matches("/etc/?*", path) &&
-            !is_common(path) && is_directory(path)) {
-            return path;
+    registry_each (listed, &names) {
+        const int size = (int)(strlen(listed) - strlen(".service"));
+        const bool is_template = listed[size - 1] == '*';
+        if (count++ < CANDIDATES_MAX) {
+            buf_printf(to, "%s%.*s%s", count > 1 ? ", " : "",
+                       size - is_template, listed,
+                       is_template ? "INSTANCE" : "");
         }
     }
-    return NULL;
 }
 
-/* Appends the configuration files of the package that has this unit. */
-static void list_conffiles(const struct unit *unit, struct buf *to)
+void search_explain(const char *name, struct buf *to)
 {
-    scoped_buf pattern = {0}, owner = {0};
-    const bool is_script = unit->source_path[0] != '\0';
-    buf_printf(
-        &pattern, "*/%s/%s", is_script ? "init.d" : "systemd/system",
-        safe_path_last(is_script ? unit->source_path : unit->fragment_path));
-    if (child_capture(
-            (const char *[]){"dpkg-query", "-S", buf_text(&pattern), NULL},
-            &owner)) {
-        owner.size = strcspn(buf_text(&owner), ":,");
-        capture_words((const char *[]){"dpkg-query", "-Wf", "${Conffiles}",
-                                       "--", buf_text(&owner), NULL},
-                      to);
+    scoped_arena arena = {0};
+    scoped_buf id = {0}, candidates = {0};
+    buf_printf(&id, "%s.service", name);
+    const struct unit *unit = unit_read_one(&arena, buf_text(&id));
+    if (unit != NULL && unit->load == LOAD_MASKED) {
+        buf_printf(to, "%s is masked: first run 'systemctl unmask %s'",
+                   buf_text(&id), name);
+        return;
     }
-}
-
-static const char *conffiles_directory(struct arena *arena,
-                                       const struct unit *unit)
-{
-    scoped_buf files = {0}, counts = {0};
-    const char *best = NULL;
-    list_conffiles(unit, &files);
-    registry_each (file, &files) {
-        if (!matches("/etc/+([!/=])/*", file) || is_common(file)) {
-            continue;
-        }
-        char *top = arena_text(arena, bytes_of(file));
-        *strchr(top + strlen("/etc/"), '/') = '\0';
-        const int64_t count = fields_number(&counts, top) + 1;
-        fields_set_number(&counts, top, count);
-        if (is_directory(top) &&
-            (best == NULL || count > fields_number(&counts, best))) {
-            best = top;
-        }
+    if (unit != NULL && unit->load != LOAD_NOT_FOUND) {
+        buf_printf(to, "%s is invalid: see 'systemctl status %s'",
+                   buf_text(&id), name);
+        return;
     }
-    return best;
-}
-
-const char *search_directory(struct arena *arena, const char *name,
-                             const struct units *units)
-{
-    const char *found = named_directory(arena, name);
-    for (size_t i = 0; found == NULL && i < units->count; i++) {
-        found = named_directory(arena, stem_of(arena, &units->all[i]));
+    const struct dpkg d = dpkg_read(&arena);
+    put_candidates(&d, name, &candidates);
+    buf_printf(to,
+               dpkg_find(&d, name) != NULL
+                   ? "the package %s has no service in use: "
+                   : "this machine has no service or package called %s: ",
+               name);
+    if (candidates.size > 0) {
+        buf_printf(to, "name one of %s", buf_text(&candidates));
+    } else {
+        buf_puts(to, "see 'systemctl list-unit-files --type=service'");
     }
-    for (size_t i = 0; found == NULL && i < units->count; i++) {
-        found = argument_directory(arena, &units->all[i]);
-    }
-    for (size_t i = 0; found == NULL && i < units->count; i++) {
-        found = conffiles_directory(arena, &units->all[i]);
-    }
-    return found;
 }

@@ -131,6 +131,7 @@ static const struct property {
     {"Slice", FIELD(slice), AS_TEXT, {NULL}},
     {"FragmentPath", FIELD(fragment_path), AS_TEXT, {NULL}},
     {"SourcePath", FIELD(source_path), AS_TEXT, {NULL}},
+    {"WorkingDirectory", FIELD(working_directory), AS_TEXT, {NULL}},
     {"LoadState",
      FIELD(load),
      AS_CHOICE,
@@ -149,6 +150,7 @@ static const struct property {
     {"Result", FIELD(has_succeeded), AS_FLAG, {"success"}},
     {"ReloadResult", FIELD(reload_has_failed), AS_FLAG, {"!(success|)"}},
     {"UnitFileState", FIELD(is_enabled), AS_FLAG, {"enabled"}},
+    {"UnitFileState", FIELD(is_static), AS_FLAG, {"static"}},
     {"RemainAfterExit", FIELD(remains_after_exit), AS_FLAG, {"yes"}},
     {"Restart", FIELD(restarts_always), AS_FLAG, {"always"}},
     {"Accept", FIELD(accepts), AS_FLAG, {"yes"}},
@@ -185,6 +187,7 @@ static const struct property {
     {"ConsistsOf", FIELD(consists_of), AS_LIST, {NULL}},
     {"RequiredBy", FIELD(required_by), AS_LIST, {NULL}},
     {"BoundBy", FIELD(bound_by), AS_LIST, {NULL}},
+    {"PartOf", FIELD(part_of), AS_LIST, {NULL}},
     {"Before", FIELD(before), AS_LIST, {NULL}},
     {"DropInPaths", FIELD(drop_in_paths), AS_LIST, {NULL}},
     {"EnvironmentFiles", FIELD(environment_files), AS_FILE, {NULL}},
@@ -411,6 +414,14 @@ bool unit_list_has(const struct buf *list, const char *name)
         }
     }
     return false;
+}
+
+void unit_list_add(struct buf *list, const char *name)
+{
+    if (!unit_list_has(list, name)) {
+        buf_puts(list, name);
+        buf_append_byte(list, 0);
+    }
 }
 
 void unit_put_dependency(struct buf *to, const char *name)

@@ -74,11 +74,12 @@ enum unit_type {
 struct unit {
     const char *id, *status_text, *result, *exec_start;
     const char *control_group, *slice, *fragment_path, *source_path;
+    const char *working_directory;
     enum unit_load load;
     enum unit_active active;
     enum unit_sub sub;
     enum unit_type type;
-    bool has_job, has_succeeded, reload_has_failed, is_enabled;
+    bool has_job, has_succeeded, reload_has_failed, is_enabled, is_static;
     bool remains_after_exit, restarts_always, accepts, has_random_delay;
     bool cannot_reload, can_stop, refuses_manual_stop, stop_has_no_timeout;
     bool has_reload_command; /* that does something */
@@ -90,7 +91,7 @@ struct unit {
     int64_t main_exit_us, state_change_us;
     /* In these lists for registry_each(), the names are unquoted. */
     struct buf names, triggers, triggered_by, consists_of, required_by;
-    struct buf bound_by, before, drop_in_paths, environment_files;
+    struct buf bound_by, part_of, before, drop_in_paths, environment_files;
     struct buf environment; /* see lib/pki/fields.h */
 };
 
@@ -117,6 +118,8 @@ const struct unit *unit_read_until(struct arena *arena, const char *name,
 const struct unit *units_find(const struct units *units, const char *id);
 /* Whether one of a unit's lists has this name. */
 bool unit_list_has(const struct buf *list, const char *name);
+/* Appends the name with a NUL, unless the list has it. */
+void unit_list_add(struct buf *list, const char *name);
 /* Appends a name for a dependency in `systemd-run -p`, which removes one level
  * of backslashes. */
 void unit_put_dependency(struct buf *to, const char *name);

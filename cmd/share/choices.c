@@ -1,27 +1,60 @@
 /* Turns the arguments of `keelfs share` into a share's settings. */
 
+#include <sys/stat.h>
 #include <sys/xattr.h>
+#include <unistd.h>
 
 #include "cmd/ctl/message.h"
 #include "cmd/local/service_search.h"
 #include "cmd/share/existing.h"
+#include "cmd/share/known_services.h"
 #include "cmd/share/plan.h"
 #include "cmd/share/roots.h"
+#include "cmd/share/service_survey.h"
 #include "lib/base/path.h"
 #include "lib/base/text.h"
 
 struct choices {
     struct share_plan *plan;
+    const struct args *args;
+    const char *name;  /* as it was typed */
+    const char *share; /* the name of the share */
+    struct units units;
     struct buf all; /* the variables as they will be */
+    /* The survey is made only if nothing else names the paths. */
+    struct service_survey survey;
+    bool adds_service; /* to a share that has its files already */
 };
+
+static struct share_settings settings_of(struct choices *c)
+{
+    return share_settings_of(&c->plan->arena, c->share, &c->all);
+}
 
 static void choose(struct choices *c, const char *variable, const char *value)
 {
-    if (!fields_has(&c->all, variable, value)) {
+    /* An empty check overrides that of the table. */
+    const bool needs_empty_value = strcmp(variable, "CHECK") == 0 &&
+                                   !share_has_variable(&c->all, variable);
+    if (!fields_has(&c->all, variable, value) || needs_empty_value) {
         fields_set(&c->all, variable, value);
         fields_set(&c->plan->variables, variable, value);
     }
 }
+
+/* Adds a word to a variable that has several. */
+static void add_word(struct choices *c, const char *variable, const char *word)
+{
+    scoped_buf words = {0}, text = {0};
+    const char *old = fields_get(&c->all, variable);
+    names_split(old, &words);
+    if (!unit_list_has(&words, word)) {
+        buf_printf(&text, "%s%s%s", old, old[0] != '\0' ? " " : "", word);
+        choose(c, variable, buf_text(&text));
+    }
+}
+
+/* --- paths --- */
 
 static const char *absolute(const char *flag, const char *path)
 {
@@ -31,27 +64,36 @@ static const char *absolute(const char *flag, const char *path)
     return path;
 }
 
-/* The files keep their keys on a machine that mounts only a prefix. */
-static void choose_source(struct choices *c, const char *mount,
-                          const char *local, const char *variable)
+/* The files keep their keys on a machine that mounts only a prefix. Returns
+ * false if the path is outside that prefix. */
+static bool find_source(const char *mount, const char *local, struct buf *ret)
 {
     char prefix[PATH_MAX] = "";
-    scoped_buf source = {0};
     const ssize_t size =
         getxattr(mount, "user.keelfs.key", prefix, sizeof prefix - 1);
-    if (size > 1 && prefix[0] == '/' && path_is_within(local, prefix) &&
+    const bool is_confined = size > 1 && prefix[0] == '/';
+    const bool is_inside = is_confined && path_is_within(local, prefix);
+    buf_printf(ret, "%s%s", mount, local + (is_inside ? size - 1 : 0));
+    return !is_confined || is_inside;
+}
+
+static void choose_source(struct choices *c, const char *local,
+                          const char *variable)
+{
+    scoped_buf source = {0};
+    const char *mount = settings_of(c).mount;
+    (void)find_source(mount, local, &source);
+    if (strcmp(buf_text(&source) + strlen(mount), local) != 0 &&
         fields_has(&c->all, variable, "")) {
-        buf_printf(&source, "%s%s", mount, local + size - 1);
         choose(c, variable, buf_text(&source));
     }
 }
 
-static bool is_same_path(const char *one, const char *other)
+static bool is_inside(const char *one, const char *other)
 {
     char a[PATH_MAX], b[PATH_MAX];
     return roots_resolve_local(one, a, NULL) == ST_OK &&
-           roots_resolve_local(other, b, NULL) == ST_OK &&
-           path_is_within(a, b) && path_is_within(b, a);
+           roots_resolve_local(other, b, NULL) == ST_OK && path_is_within(a, b);
 }
 
 /* A path takes the first variable that is free. */
@@ -62,7 +104,8 @@ static void add_root(struct choices *c, const char *path)
     for (size_t i = SHARE_ROOTS_MAX; i-- > 0;) {
         const char *old =
             fields_get(&c->all, share_variable("DIRECTORY", i, name));
-        if (old[0] != '\0' && is_same_path(old, path)) {
+        if (old[0] != '\0' && is_inside(path, old) &&
+            (c->adds_service || is_inside(old, path))) {
             return;
         }
         vacant = old[0] == '\0' ? i : vacant;
@@ -74,18 +117,69 @@ static void add_root(struct choices *c, const char *path)
                  SHARE_ROOTS_MAX);
     }
     choose(c, share_variable("DIRECTORY", vacant, name), path);
-    const struct share_settings s =
-        share_settings_of(&c->plan->arena, "", &c->all);
-    choose_source(c, s.mount, path, share_variable("SOURCE", vacant, name));
+    choose_source(c, path, share_variable("SOURCE", vacant, name));
+}
+
+static bool is_in_cluster(const char *source)
+{
+    struct stat found;
+    return lstat(source, &found) == 0;
+}
+
+/* A first path with a source of its own belongs to a group of machines, which
+ * would share its other paths with all groups. */
+static bool can_add(struct choices *c, const char *path)
+{
+    const struct share_settings s = settings_of(c);
+    scoped_buf usual = {0}, source = {0};
+    char target;
+    (void)find_source(s.mount, s.roots[0].local, &usual);
+    bool can = strcmp(buf_text(&usual), s.roots[0].source) == 0 &&
+               s.roots_count < SHARE_ROOTS_MAX &&
+               find_source(s.mount, path, &source) &&
+               readlink(path, &target, 1) < 0 &&
+               existing_overlap(&c->plan->arena, c->share, path, false) == NULL;
+    for (size_t i = 0; i < s.roots_count; i++) {
+        can &= !is_inside(path, s.roots[i].local) &&
+               !is_inside(s.roots[i].local, path);
+    }
+    return can;
+}
+
+/* A machine that joins takes only the paths that the others share. */
+static void add_found_roots(struct choices *c)
+{
+    struct share_plan *p = c->plan;
+    const char *first = buf_text(&c->survey.paths);
+    add_root(c, first);
+    const struct share_settings s = settings_of(c);
+    const bool joins = !p->existed && is_in_cluster(s.roots[0].source);
+    registry_each (path, &c->survey.paths) {
+        scoped_buf source = {0};
+        (void)find_source(s.mount, path, &source);
+        unit_list_add(&p->local, path);
+        if (!can_add(c, path)) {
+            continue;
+        }
+        if (joins && !is_in_cluster(buf_text(&source))) {
+            unit_list_add(&p->unshared, path);
+        } else {
+            add_root(c, path);
+        }
+    }
+    registry_each (path, &c->survey.local) {
+        unit_list_add(&p->local, path);
+    }
 }
 
 /* A share never drops a path, but a new one has only those that are named. */
-static void choose_roots(struct choices *c, const struct args *a,
-                         const char *found)
+static void choose_roots(struct choices *c)
 {
+    const struct args *a = c->args;
     char name[VARIABLE_SIZE];
     const char *path;
-    if (!c->plan->existed && (found != NULL || args_given(a, "directory"))) {
+    const bool has_found = c->survey.paths.size > 0;
+    if (!c->plan->existed && (has_found || args_given(a, "directory"))) {
         fields_set(&c->all, "DIRECTORY", "");
         for (size_t i = 1; i < SHARE_ROOTS_MAX; i++) {
             choose(c, share_variable("DIRECTORY", i, name), "");
@@ -94,52 +188,82 @@ static void choose_roots(struct choices *c, const struct args *a,
     if (args_given(a, "source")) {
         choose(c, "SOURCE", absolute("source", args_text(a, "source")));
     }
-    if (found != NULL) {
-        add_root(c, found);
+    if (has_found) {
+        add_found_roots(c);
     }
     for (size_t i = 0; (path = args_item(a, "directory", i)) != NULL; i++) {
         add_root(c, absolute("directory", path));
     }
 }
 
-static bool has_word(const char *words, const char *word)
+/* --- flags, and the table of services --- */
+
+/* Spaces separate the patterns, so a pattern's own become wildcards. */
+static void add_pattern(struct choices *c, const char *pattern,
+                        const char *wildcards)
 {
-    scoped_buf all = {0}, one = {0};
-    buf_printf(&all, " %s ", words);
-    buf_printf(&one, " %s ", word);
-    return strstr(buf_text(&all), buf_text(&one)) != NULL;
+    scoped_buf word = {0};
+    for (; *pattern != '\0'; pattern++) {
+        buf_append_byte(&word,
+                        strchr(wildcards, *pattern) != NULL ? '?' : *pattern);
+    }
+    add_word(c, "IGNORE", buf_text(&word));
 }
 
-/* Spaces separate the patterns, so a pattern's own become wildcards. Dropping a
- * pattern publishes a machine's own file, so only an empty one does that. */
-static void choose_patterns(struct choices *c, const struct args *a)
+/* A unit of the administrator's own may only have the name of a known one. */
+static bool has_own_unit(const struct choices *c)
+{
+    bool has = false;
+    for (size_t i = 0; i < c->units.count; i++) {
+        has |= path_is_within(c->units.all[i].fragment_path, SHARE_UNITS_DIR);
+    }
+    return has;
+}
+
+/* These stay as they are when the table changes, unlike the check. */
+static void choose_defaults(struct choices *c)
 {
     scoped_buf patterns = {0};
-    const char *pattern;
-    buf_puts(&patterns, fields_get(&c->all, "IGNORE"));
-    for (size_t i = 0; (pattern = args_item(a, "ignore", i)) != NULL; i++) {
-        scoped_buf word = {0};
-        if (pattern[0] == '/') {
-            ctl_fail(CTL_BAD_ARGS, "--ignore takes a file's name, or its path "
-                                   "relative to the shared directory");
-        }
-        if (pattern[0] == '\0') {
-            buf_clear(&patterns);
-        }
-        for (; *pattern != '\0'; pattern++) {
-            buf_append_byte(&word, *pattern == ' ' ? '?' : *pattern);
-        }
-        if (word.size > 0 && !has_word(buf_text(&patterns), buf_text(&word))) {
-            buf_printf(&patterns, "%s%s", patterns.size > 0 ? " " : "",
-                       buf_text(&word));
-        }
+    const struct known_service known =
+        known_service_of(&c->plan->arena, &c->survey.deciding);
+    const bool drops_check =
+        args_given(c->args, "check") && args_text(c->args, "check")[0] == '\0';
+    names_split(known_service_of(&c->plan->arena, &c->survey.units).ignore,
+                &patterns);
+    registry_each (pattern, &patterns) {
+        add_word(c, "IGNORE", pattern);
     }
-    choose(c, "IGNORE", buf_text(&patterns));
+    registry_each (path, &c->survey.foreign) {
+        add_pattern(c, path, " *[\\");
+    }
+    if (!fields_has(&c->all, "RESTART", "")) {
+        return;
+    }
+    if (known.needs_restart) {
+        choose(c, "RESTART", "yes");
+    } else if (!known.reloads || drops_check || has_own_unit(c)) {
+        choose(c, "RESTART", RESTART_IF_UNCHECKED);
+    }
 }
 
-static void choose_flags(struct choices *c, const struct args *a)
+static void choose_one_of(struct choices *c, const char *flag,
+                          const char *variable, const char *one,
+                          const char *other)
 {
-    const char *owners = args_text(a, "owners");
+    const char *value = args_text(c->args, flag);
+    if (!args_given(c->args, flag)) {
+        return;
+    }
+    if (strcmp(value, one) != 0 && strcmp(value, other) != 0) {
+        ctl_fail(CTL_BAD_ARGS, "--%s must be '%s' or '%s'", flag, one, other);
+    }
+    choose(c, variable, value);
+}
+
+static void choose_flags(struct choices *c)
+{
+    const struct args *a = c->args;
+    const char *pattern;
     if (args_given(a, "check")) {
         choose(c, "CHECK", args_text(a, "check"));
     }
@@ -149,81 +273,134 @@ static void choose_flags(struct choices *c, const struct args *a)
     if (args_given(a, "no-trial")) {
         choose(c, "TRIAL", args_bool(a, "no-trial") ? "no" : "yes");
     }
-    if (args_given(a, "ignore")) {
-        choose_patterns(c, a);
-    }
-    if (args_given(a, "owners")) {
-        if (strcmp(owners, "names") != 0 && strcmp(owners, "numbers") != 0) {
-            ctl_fail(CTL_BAD_ARGS, "--owners must be 'names' or 'numbers'");
+    /* Dropping a pattern publishes a machine's own file, so only an empty one
+     * does that. */
+    for (size_t i = 0; (pattern = args_item(a, "ignore", i)) != NULL; i++) {
+        if (pattern[0] == '\0') {
+            choose(c, "IGNORE", "");
+        } else {
+            add_pattern(c, pattern, " ");
         }
-        choose(c, "OWNERS", owners);
+    }
+    choose_one_of(c, "owners", "OWNERS", "names", "numbers");
+    choose_one_of(c, "own-writes", "OWN_WRITES", "local", "shared");
+}
+
+/* --- the share and its units --- */
+
+static void load_share(struct choices *c, const char *share)
+{
+    c->share = share;
+    if (!share_settings_load(share, &c->all)) {
+        ctl_fail(CTL_ERROR,
+                 "keelfs-share@%s.service is missing or masked: first run "
+                 "'keelfs init' or 'keelfs join'",
+                 share);
     }
 }
 
 /* A single unit names its share, so that starting it starts the share too. */
-static const char *name_share(struct share_plan *p, const char *name,
-                              const struct units *units)
+static const char *name_share(struct choices *c)
 {
-    const char *existing = existing_find(&p->arena, name, units);
+    struct share_plan *p = c->plan;
+    const char *existing = existing_find(&p->arena, c->name, &c->units);
     p->existed = existing != NULL;
-    if (existing != NULL || units->count != 1) {
-        return existing != NULL ? existing : name;
+    if (existing != NULL || c->units.count != 1 ||
+        strchr(c->units.all->id, '@') != NULL) {
+        return existing != NULL ? existing : c->name;
     }
-    struct bytes id = bytes_of(units->all->id);
+    struct bytes id = bytes_of(c->units.all->id);
     id.size -= strlen(".service");
     return arena_text(&p->arena, id);
 }
 
-static void choose_units(struct choices *c, const char *share,
-                         const struct units *units)
+static void survey_service(struct choices *c)
 {
-    scoped_buf names = {0}, own = {0};
-    buf_printf(&own, "%s.service", share);
-    for (size_t i = 0; i < units->count; i++) {
-        buf_printf(&names, "%s%s", i > 0 ? " " : "", units->all[i].id);
+    scoped_buf usual = {0};
+    buf_printf(&usual, "/etc/%s", c->share);
+    if (!args_given(c->args, "directory") &&
+        fields_has(&c->all, "DIRECTORY", buf_text(&usual))) {
+        const char *mount = settings_of(c).mount;
+        if (c->units.count > 0) {
+            share_plan_await_mount(mount);
+        }
+        service_survey_make(&c->survey, c->name, &c->units,
+                            source_is_reachable(mount) ? mount : NULL);
+        if (c->survey.units.size > 0 && c->survey.paths.size == 0) {
+            ctl_fail(CTL_ERROR,
+                     "%s has no files in /etc: create them first, or name them "
+                     "with 'keelfs share %s --directory PATH'",
+                     c->name, c->name);
+        }
+        return;
     }
-    if (fields_has(&c->all, "UNITS", "") &&
-        !bytes_equal(buf_bytes(&names), buf_bytes(&own))) {
-        choose(c, "UNITS", buf_text(&names));
+    for (size_t i = 0; i < c->units.count; i++) {
+        unit_list_add(&c->survey.units, c->units.all[i].id);
+        unit_list_add(&c->survey.deciding, c->units.all[i].id);
+    }
+}
+
+/* Two services that read one directory are in one share. */
+static void find_share_of_files(struct choices *c)
+{
+    char real[PATH_MAX];
+    const char *first = c->survey.paths.size > 0
+                            ? buf_text(&c->survey.paths)
+                            : args_item(c->args, "directory", 0);
+    const char *other =
+        first != NULL && roots_resolve_local(first, real, NULL) == ST_OK
+            ? existing_overlap(&c->plan->arena, c->share, real, true)
+            : NULL;
+    if (other != NULL) {
+        ctl_note("The share %s has %s already, and gets this service too.",
+                 other, first);
+        c->plan->existed = c->adds_service = true;
+        load_share(c, other);
+    }
+}
+
+static void choose_units(struct choices *c)
+{
+    scoped_buf own = {0};
+    buf_printf(&own, "%s.service", c->share);
+    const bool is_default = fields_has(&c->all, "UNITS", "");
+    const bool has_only_own = c->survey.units.size == own.size + 1 &&
+                              unit_list_has(&c->survey.units, buf_text(&own));
+    if (c->adds_service && is_default) {
+        choose(c, "UNITS", buf_text(&own));
+    }
+    if (c->adds_service || (is_default && !has_only_own)) {
+        registry_each (unit, &c->survey.units) {
+            add_word(c, "UNITS", unit);
+        }
     }
 }
 
 void share_plan_choose(struct share_plan *p, const struct args *a,
                        const char *name)
 {
-    struct choices c = {.plan = p};
-    scoped_buf usual = {0};
-    struct units units;
+    struct choices c = {.plan = p, .args = a, .name = name};
+    scoped_buf refusal = {0};
     struct fault why;
-    ctl_check(search_units(&p->arena, name, &units, &why), &why);
-    const char *share = name_share(p, name, &units);
-    if (units.count == 0 && !p->existed) {
-        ctl_fail(CTL_ERROR,
-                 "this machine has no service or installed package called %s: "
-                 "see 'systemctl list-unit-files --type=service'",
-                 name);
+    ctl_check(search_units(&p->arena, name, &c.units, &why), &why);
+    load_share(&c, name_share(&c));
+    if (!p->existed) {
+        survey_service(&c);
+        if (c.survey.units.size == 0) {
+            search_explain(name, &refusal);
+            ctl_fail(CTL_ERROR, "%s", buf_text(&refusal));
+        }
+        find_share_of_files(&c);
+        choose_units(&c);
     }
-    if (!share_settings_load(share, &c.all)) {
-        ctl_fail(CTL_ERROR,
-                 "keelfs-share@%s.service is missing or masked: first run "
-                 "'keelfs init' or 'keelfs join'",
-                 share);
+    choose_roots(&c);
+    if (!p->existed || c.adds_service) {
+        choose_defaults(&c);
     }
-    buf_printf(&usual, "/etc/%s", share);
-    const bool has_directory =
-        p->existed || args_given(a, "directory") ||
-        !fields_has(&c.all, "DIRECTORY", buf_text(&usual));
-    const char *found =
-        has_directory ? NULL : search_directory(&p->arena, name, &units);
-    if (!has_directory && found == NULL) {
-        ctl_fail(CTL_ERROR,
-                 "cannot find a directory with the configuration of %s: name "
-                 "it, or its single file, with --directory",
-                 name);
-    }
-    choose_roots(&c, a, found);
-    choose_units(&c, share, &units);
-    choose_flags(&c, a);
-    p->settings = share_settings_of(&p->arena, share, &c.all);
+    choose_flags(&c);
+    p->settings = settings_of(&c);
+    p->lacks_check = fields_has(&c.all, "RESTART", RESTART_IF_UNCHECKED) &&
+                     p->settings.restarts;
+    service_survey_fini(&c.survey);
     buf_fini(&c.all);
 }

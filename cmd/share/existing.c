@@ -100,7 +100,7 @@ const char *existing_find(struct arena *arena, const char *name,
 }
 
 const char *existing_overlap(struct arena *arena, const char *name,
-                             const char *path)
+                             const char *path, bool must_contain)
 {
     const struct shares shares = find_all(arena);
     char real[PATH_MAX];
@@ -110,7 +110,8 @@ const char *existing_overlap(struct arena *arena, const char *name,
             if (strcmp(other->name, name) != 0 &&
                 roots_resolve_local(other->roots[k].local, real, NULL) ==
                     ST_OK &&
-                roots_overlap(path, real)) {
+                (must_contain ? path_is_within(path, real)
+                              : roots_overlap(path, real))) {
                 return other->name;
             }
         }
@@ -123,7 +124,7 @@ static void put_flags(const struct share_settings *s, struct buf *to)
     scoped_buf patterns = {0};
     buf_puts(to, s->restarts ? " --restart" : "");
     buf_puts(to, s->has_trial ? "" : " --no-trial");
-    if (s->check[0] != '\0') {
+    if (s->check[0] != '\0' && !s->has_known_check) {
         buf_puts(to, " --check ");
         quote_shell_word(to, s->check);
     }

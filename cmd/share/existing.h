@@ -9,10 +9,10 @@
  * one of these units, or NULL. */
 const char *existing_find(struct arena *arena, const char *name,
                           const struct units *units);
-/* Returns a share other than `name` with a root that has this resolved path or
- * lies in it, or NULL. */
+/* Returns a share other than `name` with a root that has this resolved path, or
+ * NULL. Without `must_contain`, the root may also lie in the path. */
 const char *existing_overlap(struct arena *arena, const char *name,
-                             const char *path);
+                             const char *path, bool must_contain);
 void existing_list(void);
 void existing_print_flags(const struct share_settings *s);
 /* Stops and disables the share, and removes what `keelfs share` has written. */

@@ -13,6 +13,7 @@
 #include "cmd/ctl/message.h"
 #include "cmd/local/local_machine.h"
 #include "cmd/share/authors.h"
+#include "cmd/share/check.h"
 #include "cmd/share/findings.h"
 #include "cmd/share/owners_monitor.h"
 #include "cmd/share/packages.h"
@@ -393,6 +394,7 @@ void follower_run(struct runner *r)
     if (records_exist(&r->records) || systemctl_system_is_changing()) {
         announce(&f);
     }
+    check_prove(&r->settings);
     for (;;) {
         if (packages_are_changing(&r->records, r->settings.name)) {
             f.packaging_ns =

@@ -64,11 +64,19 @@ bool name_is_scratch(const char *name)
 bool ledger_ignores(const struct ledger *l, const char *key)
 {
     const char *slash = strrchr(key, '/');
+    scoped_buf path = {0};
     bool is_ignored = false;
+    if (slash == NULL) {
+        return false;
+    }
     registry_each (pattern, &l->ignore) {
-        is_ignored |=
-            slash != NULL && (fnmatch(pattern, slash + 1, 0) == 0 ||
-                              fnmatch(pattern, key_rest(key), 0) == 0);
+        if (pattern[0] == '/' && path.size == 0) {
+            ledger_put_path(l, key, false, &path);
+        }
+        is_ignored |= pattern[0] == '/'
+                          ? fnmatch(pattern, buf_text(&path), 0) == 0
+                          : fnmatch(pattern, slash + 1, 0) == 0 ||
+                                fnmatch(pattern, key_rest(key), 0) == 0;
     }
     return is_ignored;
 }

@@ -13,6 +13,11 @@ struct share_plan {
     struct share_settings settings;
     struct buf variables; /* those that the drop-in must set */
     bool existed;         /* the share is enabled or running already */
+    bool can_reload;      /* one of its daemons can */
+    bool lacks_check;     /* which is why a change restarts them */
+    /* Lists of the service's paths that are not shared, and of those among them
+     * that the other machines do not share. */
+    struct buf local, unshared;
 
     struct runner runner; /* it has read both sides */
     /* A bit for each root that is to be copied into the cluster, and for each
@@ -29,8 +34,10 @@ void share_plan_make(struct share_plan *p, const struct args *a,
                      const char *name);
 void share_plan_fini(struct share_plan *p);
 
-/* The first part of that, in choices.c: the settings, from the flags and from
- * what the machine has. */
+/* Ends the process unless the mount works within a few seconds. */
+void share_plan_await_mount(const char *mount);
+/* The first part of making a plan, in choices.c: the settings, from the flags
+ * and from what the machine has. */
 void share_plan_choose(struct share_plan *p, const struct args *a,
                        const char *name);
 

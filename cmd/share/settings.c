@@ -6,8 +6,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "cmd/local/daemon_units.h"
 #include "cmd/local/local_machine.h"
-#include "cmd/local/units.h"
+#include "cmd/share/known_services.h"
 #include "lib/base/text.h"
 #include "lib/pki/records.h"
 
@@ -75,6 +76,31 @@ static void read_roots(struct arena *arena, const struct buf *variables,
     }
 }
 
+bool share_has_variable(const struct buf *variables, const char *name)
+{
+    const size_t size = strlen(name);
+    bool has = false;
+    registry_each (field, variables) {
+        has |= strncmp(field, name, size) == 0 && field[size] == '=';
+    }
+    return has;
+}
+
+static void add_known(struct arena *arena, const struct buf *variables,
+                      struct share_settings *s)
+{
+    scoped_buf units = {0};
+    names_split(s->units, &units);
+    const struct known_service known = known_service_of(arena, &units);
+    if (!share_has_variable(variables, "CHECK")) {
+        s->check = known.check;
+        s->has_known_check = known.check[0] != '\0';
+    }
+    if (fields_has(variables, "OWN_WRITES", "")) {
+        s->keeps_own_writes = known.keeps_own_writes;
+    }
+}
+
 struct share_settings share_settings_of(struct arena *arena, const char *name,
                                         const struct buf *variables)
 {
@@ -88,13 +114,16 @@ struct share_settings share_settings_of(struct arena *arena, const char *name,
         .check = copy(arena, variables, "CHECK"),
         .ignore = copy(arena, variables, "IGNORE"),
         .owners = copy(arena, variables, "OWNERS"),
-        .restarts = fields_has(variables, "RESTART", "yes"),
+        .restarts = fields_has(variables, "RESTART", "yes") ||
+                    (fields_has(variables, "RESTART", RESTART_IF_UNCHECKED) &&
+                     fields_has(variables, "CHECK", "")),
         .keeps_own_writes = fields_has(variables, "OWN_WRITES", "local"),
         .has_trial = !fields_has(variables, "TRIAL", "no")};
     read_roots(arena, variables, &s);
     if (s.units[0] == '\0') {
         s.units = join(arena, name, ".service", "");
     }
+    add_known(arena, variables, &s);
     return s;
 }
 

@@ -18,13 +18,14 @@ struct share_settings {
     const char *mount; /* the mount point */
     /* As they were given, from DIRECTORY, SOURCE, DIRECTORY2, SOURCE2... */
     struct share_root roots[SHARE_ROOTS_MAX];
-    size_t roots_count; /* at least 1 */
-    const char *units;  /* separated by spaces; some may only group others */
-    const char *check;  /* a shell command, or "" */
-    const char *ignore; /* patterns, separated by spaces */
-    const char *owners; /* "names", "numbers", or "" if nobody has chosen */
-    bool restarts;      /* a change restarts the service instead of a reload */
-    bool has_trial;     /* one machine tries a change first */
+    size_t roots_count;   /* at least 1 */
+    const char *units;    /* separated by spaces; some may only group others */
+    const char *check;    /* a shell command, or "" */
+    const char *ignore;   /* patterns, separated by spaces */
+    const char *owners;   /* "names", "numbers", or "" if nobody has chosen */
+    bool has_known_check; /* it is from the table of services (check.h) */
+    bool restarts;  /* a change restarts the service instead of a reload */
+    bool has_trial; /* one machine tries a change first */
     /* What the daemon itself writes stays on this machine. */
     bool keeps_own_writes;
 };
@@ -41,7 +42,13 @@ const char *share_departure(const char *name, char ret[PATH_MAX]);
 /* Returns the name of a root's variable. `base` is DIRECTORY or SOURCE. */
 const char *share_variable(const char *base, size_t root,
                            char ret[VARIABLE_SIZE]);
-/* `variables` are fields (lib/pki/fields.h). */
+/* The value of RESTART for a service whose reload may swallow a typo. It is
+ * restarted until the share is given a check. */
+#define RESTART_IF_UNCHECKED "unchecked"
+/* Whether the variable is set, even if it is empty. */
+bool share_has_variable(const struct buf *variables, const char *name);
+/* `variables` are fields (lib/pki/fields.h). Without CHECK or OWN_WRITES, the
+ * table of services decides. */
 struct share_settings share_settings_of(struct arena *arena, const char *name,
                                         const struct buf *variables);
 /* Asks systemd for the variables that the share would start with. Returns false

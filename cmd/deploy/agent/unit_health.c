@@ -151,6 +151,11 @@ enum status unit_health_choose(const char *service, struct buf *to,
     for (size_t i = 0; st == ST_OK && i < found.count; i++) {
         choose_daemons(&found.all[i], to);
     }
+    if (st == ST_OK && found.count == 0) {
+        scoped_buf why = {0};
+        search_explain(service, &why);
+        return fault_set(reterr, ST_NOT_FOUND, "%s", buf_text(&why));
+    }
     return st == ST_OK && to->size == 0
                ? fault_set(reterr, ST_NOT_FOUND,
                            "no service called %s is running", service)

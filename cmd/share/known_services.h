@@ -1,0 +1,21 @@
+/* The table of services, known_services.conf, which is compiled in. */
+#ifndef CMD_SHARE_KNOWN_SERVICES_H
+#define CMD_SHARE_KNOWN_SERVICES_H
+
+#include "lib/base/arena.h"
+#include "lib/base/buf.h"
+
+/* What the rows say about some units together. The texts are the arena's. */
+struct known_service {
+    const char *check;  /* all of their checks, or "" */
+    const char *ignore; /* patterns, separated by spaces */
+    bool needs_restart; /* a row says so */
+    bool reloads;       /* each has a row that says that a reload suffices */
+    bool keeps_own_writes;
+};
+
+/* `units` is a list of names or patterns. */
+struct known_service known_service_of(struct arena *arena,
+                                      const struct buf *units);
+
+#endif
