@@ -49,8 +49,8 @@ void search_templates(const struct dpkg *d, const struct buf *packages,
                       struct buf *to)
 {
     dpkg_each_file (f, d) {
-        if (matches("*/systemd/system/+([!/])@.service", f->path) &&
-            unit_list_has(packages, f->package)) {
+        if (unit_list_has(packages, f->package) &&
+            matches("*/systemd/system/+([!/])@.service", f->path)) {
             scoped_buf pattern = {0};
             const char *file = safe_path_last(f->path);
             buf_printf(&pattern, "%.*s@*.service", (int)strcspn(file, "@"),
@@ -65,9 +65,9 @@ static void add_services(const struct dpkg *d, const struct buf *packages,
 {
     dpkg_each_file (f, d) {
         const bool is_script = matches("/etc/init.d/?*", f->path);
-        const bool is_unit =
-            matches("*/systemd/system/+([!/])[!@].service", f->path);
-        if ((is_script || is_unit) && unit_list_has(packages, f->package)) {
+        if (unit_list_has(packages, f->package) &&
+            (is_script ||
+             matches("*/systemd/system/+([!/])[!@].service", f->path))) {
             scoped_buf name = {0};
             buf_printf(&name, "%s%s", safe_path_last(f->path),
                        is_script ? ".service" : "");

@@ -305,8 +305,8 @@ static void add_packaged(struct search *s)
 {
     struct path_search *r = s->request;
     dpkg_each_file (f, r->dpkg) {
-        if (!matches("/etc/!(init.d/*)", f->path) ||
-            !unit_list_has(&r->packages, f->package)) {
+        if (!unit_list_has(&r->packages, f->package) ||
+            !matches("/etc/*", f->path) || matches("/etc/init.d/*", f->path)) {
             continue;
         }
         const char *parent = parent_of(s, f->path);

@@ -98,7 +98,7 @@ static void add_foreign(struct service_survey *s, const struct path_search *own)
 {
     dpkg_each_file (f, own->dpkg) {
         registry_each (root, &own->found) {
-            if (path_is_common(root) && path_is_within(f->path, root) &&
+            if (path_is_within(f->path, root) && path_is_common(root) &&
                 strcmp(f->path, root) != 0 &&
                 dpkg_owner_of(own->dpkg, f->path, &own->packages) ==
                     DPKG_OTHERS) {

@@ -43,6 +43,8 @@ def parse():
 def main():
     options = parse()
     services = [entry.read(name) for name in dict.fromkeys(options.services or entry.NAMES)]
+    if options.trials in ("deploy", "elect") and not options.services:
+        services = [service for service in services if not service.is_only_shared]
     settings = Settings(options.keelfs, Image(options.image), options.share, options.machines, options.equal_ids,
                         options.patience)
     try:

@@ -18,6 +18,9 @@ PATIENCE = 30
 
 def expect_right_cells(kind, base):
     services = [entry.read(name) for name in CHOSEN]
+    services = [service for service in services if kind in ("share", "later") or not service.is_only_shared]
+    if not services:
+        raise tap.Skip("this service is only shared")
     settings = Settings(rig.keelfs(), Image(), patience=PATIENCE * tap.SLOW, clock=tap.clock)
     settings.image.provide(services)
     rows = scoreboard.try_all(kind, services, settings, base, len(services))

@@ -8,9 +8,19 @@ import subprocess
 FOLDER = pathlib.Path(__file__).resolve().parent
 NAMES = sorted(path.stem for path in FOLDER.glob("entries/*.sh"))
 DERIVED = ': "${unit:=$name}" "${daemon:=$unit}" "${directory:=/etc/$name}"\n'
-VARIABLES = ("packages", "name", "restart", "check", "ignore", "swallows_typo", "reload_ignores_typo")
+VARIABLES = ("packages", "name", "check", "swallows_typo", "reload_ignores_typo", "is_only_shared")
 # Shell text, which gets the entry's variables.
-SHARE = 'keelfs share $name --yes ${restart:+--restart} ${check:+--check "$check"} ${ignore:+--ignore "$ignore"}'
+SHARE = "keelfs share $name --yes"
+
+
+def read_table():
+    """Returns the rows of the table of services by their names."""
+    blocks = (FOLDER.parents[1] / "cmd/share/known_services.conf").read_text().split("\n\n")
+    rows = [dict(word.split("=", 1) for word in shlex.split(block, comments=True)) for block in blocks]
+    return {row["NAME"]: row for row in rows if row}
+
+
+KNOWN = read_table()
 
 
 @dataclasses.dataclass
@@ -19,21 +29,19 @@ class Entry:
     script: str  # defines the variables and functions
     packages: str
     name: str
-    restart: str
     check: str
-    ignore: str
     swallows_typo: str
     reload_ignores_typo: str
+    is_only_shared: str
+
+    @property
+    def row(self):
+        return KNOWN.get(self.title, {})
 
     @property
     def hides_typo(self):
-        """Whether keelfs has no way to notice the typo."""
-        return bool(self.swallows_typo and not self.check)
-
-    def command(self):
-        """Returns what SHARE runs, as a user would type it."""
-        words = evaluate(self.script, "keelfs() { printf '%s\\0' keelfs \"$@\"; }; " + SHARE)
-        return shlex.join(word for word in words if word != "--yes")
+        """Whether a share has no way to notice the typo."""
+        return bool(self.swallows_typo and not self.reload_ignores_typo and "CHECK" not in self.row)
 
 
 def evaluate(script, command):

@@ -176,7 +176,7 @@ def a_share_takes_more_paths_and_containers_follow_directories(s, n1, n2, n3):
     s.share()
     for m in s.all:
         m.must("keelfs share nginx --directory /etc/letsencrypt --yes")
-    n2.must("! keelfs share dbus --directory %s --yes" % CONF)
+    n2.must("! keelfs share dbus --directory /etc/letsencrypt/.. --yes")
     n2.must(f"""mkdir /srv/dir; touch /srv/file
         systemd-run -u box -p Type=exec -p BindPaths='/etc/nginx:/srv/dir {CONF}/one.conf:/srv/file' sleep 1d""")
     n1.must(f"echo '# new' >>{CONF}/one.conf; echo renewed >/etc/letsencrypt/live/cert")

@@ -1,5 +1,6 @@
 """What is tried with a shared service."""
 
+import shlex
 import time
 
 from harness import tap
@@ -19,6 +20,7 @@ CELLS = {
     "reboot": "after a reboot, the daemon answers only with the shared setting",
     "typo": "a typo stays on its machine, and stops no other",
     "tells": "`keelfs status` warns of that typo on at least one machine",
+    "row": "its check in the table of services passes, and rejects that typo; its own files are not in the cluster",
     "heals": "its correction there reaches all daemons without another command",
 }
 QUIET_SECONDS = 4  # in which nothing may happen
@@ -67,6 +69,14 @@ class Sharing(Trials):
             return "another machine's daemon is down"
         has_spread = any(m.must(FINGERPRINT) != before for m in others)
         return "another machine has the typo" * (has_spread and not self.fleet.service.hides_typo)
+
+    def fault_of_row(self):
+        row = self.fleet.service.row
+        log = self.first.must("journalctl -q -o cat -u 'keelfs-share@*'")
+        leaks = [self.first.must("find /cluster/etc -name %s" % shlex.quote(own)) for own in row.get("IGNORE", "").split()]
+        if "CHECK" in row and ("never passed" in log or "the check of" not in log):
+            return "the check has not rejected the typo, or has never passed"
+        return "the cluster has " + " ".join(leaks) if any(leaks) else ""
 
     # --- the trials ---
 
@@ -131,5 +141,6 @@ class Sharing(Trials):
         else:
             is_swallowed = fleet.service.hides_typo and all(fleet.numbers())
             self.set("tells", Cell("no machine warns", is_excused=is_swallowed))
+        self.set("row", Cell(self.fault_of_row()))
         self.edit(self.first, "mend; ")
         self.judge("heals", self.arrives(1.5))

@@ -1,19 +1,22 @@
 #!/usr/bin/env python3
-"""The manual's table of tested services has a row for each entry, with the command that the catalogue runs."""
+"""The manual lists the table of services, and the catalogue has an entry for each of its rows."""
 
 import difflib
 import sys
 
+import entry
 import tested_services
 
 
 def main():
     page = tested_services.PAGE.read_text()
     changes = list(difflib.unified_diff(page.splitlines(), tested_services.regenerated(page).splitlines(), lineterm="", n=0))
-    print("1..1\n%s 1 - the table of tested services is current" % ("not ok" if changes else "ok"))
+    print("1..2\n%s 1 - the list of known services is current" % ("not ok" if changes else "ok"))
     if changes:
         print(*("# " + line for line in [*changes[2:], "./dev docs regenerates it"]), sep="\n")
-    return 1 if changes else 0
+    untested = sorted(set(entry.KNOWN) - set(entry.NAMES))
+    print("%s 2 - each row has an entry" % ("not ok" if untested else "ok"), *untested)
+    return 1 if changes or untested else 0
 
 
 if __name__ == "__main__":

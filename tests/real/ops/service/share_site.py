@@ -51,6 +51,7 @@ ENABLED = "[Install]\nWantedBy=multi-user.target\n"
 FILES = {"etc/app/conf": "local\n", "etc/systemd/system/app.service": SERVICE + ENABLED, "usr/local/bin/app": DAEMON}
 ENTRY = types.SimpleNamespace(script="daemon=app; prepare() { systemctl -q enable app; }; edit() { :; }\n")
 LIMIT = 60
+SHARE = "keelfs share app --restart=false"
 
 
 class Machine(ServiceMachine):
@@ -156,7 +157,7 @@ def join(m, member, access=""):
 
 
 @contextlib.contextmanager
-def cluster(count=3, share="keelfs share app", init_flags=""):
+def cluster(count=3, share=SHARE, init_flags=""):
     """Yields members that have run the command."""
     with Site(*[rig.keelfs()] * count) as ms:
         init(ms[0], init_flags)

@@ -6,7 +6,7 @@ import re
 
 from harness import rig, tap
 from harness.tap import expect, expect_equal, test
-from share_site import ENABLED, SERVICE, Site, all_run, cluster, expect_held_back, expect_unharmed, first_to_load, init, join
+from share_site import ENABLED, SERVICE, SHARE, Site, all_run, cluster, expect_held_back, expect_unharmed, first_to_load, init, join
 
 in_the_soak = test(limit=600, soak="boots machines, and waits for trials")
 
@@ -209,10 +209,10 @@ def a_confined_machine_tries_changes_and_a_read_only_one_follows(_):
     with Site(*[rig.keelfs()] * 3) as ms:
         member, confined, reader = ms
         init(member)
-        member.say("keelfs share app")
+        member.say(SHARE)
         for m, access in (confined, "--prefix /etc/app/"), (reader, "--prefix /etc/app/ --read-only"):
             join(m, member, "--mount-only " + access)
-            m.say("keelfs share app")
+            m.say(SHARE)
         member.edit("one")
         all_run(ms, "one")
         member.say("systemctl stop app")
@@ -233,7 +233,7 @@ def a_standby_follows_without_a_write(_):
         primary, standby = ms
         for m in ms:
             init(m)
-        primary.say("keelfs share app && keelfs cert issue from /root/from --prefix / --read-only")
+        primary.say(SHARE + " && keelfs cert issue from /root/from --prefix / --read-only")
         standby.say("keelfs cert issue to /root/to --prefix /")
         for path in standby.must("ls /root/to/*").split():
             primary.put(path, standby.run("cat " + path))
@@ -242,7 +242,7 @@ def a_standby_follows_without_a_write(_):
                     "--dest-cacert /root/to/ca.crt --dest-cert /root/to/client.crt --dest-key /root/to/client.key https://%s:2379"
                     % (primary.address, standby.address))
         standby.eventually("test -e /cluster/etc/app/conf")
-        standby.say("keelfs share app")
+        standby.say(SHARE)
         for value in "one", "two":  # the second finds a copy of the primary's verdict
             primary.edit(value)
             all_run(ms, value)
@@ -332,7 +332,7 @@ def a_service_that_rewrites_its_file_is_reloaded_until_the_printed_ignore(_):
 
 @in_the_soak
 def without_a_trial_a_script_may_edit_every_few_seconds(_):
-    with cluster(1, share="keelfs share app --no-trial") as (m,):
+    with cluster(1, share=SHARE + " --no-trial") as (m,):
         for n in range(16):
             m.edit("edit%d" % n)
             tap.settle(3)
@@ -401,7 +401,7 @@ def a_group_restarts_a_dead_part_that_systemd_shows_as_active(_):
 @in_the_soak
 def a_daemon_behind_a_group_starts_on_the_current_files(_):
     with cluster(2, share=None) as ms:
-        for m, share in zip(ms, ("keelfs share app", "systemctl -q enable --now keelfs-share@app")):
+        for m, share in zip(ms, (SHARE, "systemctl -q enable --now keelfs-share@app")):
             m.must("systemctl stop app")
             m.put("/etc/systemd/system/app.service", GROUP)
             m.put("/etc/systemd/system/app@.service", PART)
@@ -433,7 +433,7 @@ def the_command_can_fail_be_repeated_and_be_taken_back(_):
         init(m)
         local = m.must(STATE)
         expect_refusal("setpriv --reuid 65534 keelfs share app", "sudo")
-        expect_refusal("keelfs share ap", "no service or installed package called ap")
+        expect_refusal("keelfs share ap", "no service or package called ap: name one of app")
         expect_refusal("keelfs share app --check false", "the check fails")
         expect_refusal("keelfs share app --source /tmp/app", "not on a keelfs mount")
         m.say("mkdir -p /cluster/etc/app && echo typo >/cluster/etc/app/conf")
