@@ -42,6 +42,7 @@ class Append:
     line: str
     worker: int
     state: str = "unknown"
+    where: str = ""
 
 
 @dataclass
@@ -248,7 +249,8 @@ def judge(calls, changes):
 def judge_appends(appends, files):
     """files: key to the lines that it has in the end.  Each acknowledged line is
     there once, each of unknown outcome at most once, a refused one never; one
-    worker's lines are in the order of its calls; there are no others."""
+    worker's lines are in the order of its calls; there are no others.  A mount retries
+    an append whose close has timed out, so lines through other mounts may pass that one."""
     known = {(a.key, a.line): a for a in appends}
     places = {}
     for key, lines in files.items():
@@ -264,9 +266,12 @@ def judge_appends(appends, files):
         if (place is None and a.state == "ok") or (place is not None and a.state == "never"):
             raise Wrong("a line that is %s: %s" % ("lost" if place is None else "there, and was refused", a))
         if place is not None:
-            if place < last.get((a.key, a.worker), -1):
+            acknowledged, of_mount = (a.key, a.worker), (a.key, a.worker, a.where)
+            if place < max(last.get(acknowledged, -1), last.get(of_mount, -1)):
                 raise Wrong("a line before an earlier one of its worker: %s" % a)
-            last[a.key, a.worker] = place
+            last[of_mount] = place
+            if a.state == "ok":
+                last[acknowledged] = place
 
 
 def _owners(changes, folder):
@@ -315,3 +320,25 @@ def judge_locks(holds, changes, folder, guarded):
 def _owned(owners, hold):
     """Whether the key was the oldest at some revision up to the one said."""
     return any(key == hold.key and revision <= hold.revision for revision, key in owners)
+
+
+def judge_jobs(lock, events):
+    """No job takes a step after its successor's first. events: (event, job or member, time) in their order.
+
+    A job is excused once its mount has crashed: no service manager keeps the mount here, so the next process
+    cannot know the holders."""
+    started, excused, succeeded_by = set(), set(), {}
+    holder = None
+    for event, subject, at in events:
+        if event == "start":
+            started.add(subject)
+        elif event == "crash":
+            excused |= {job for job in started if job.startswith(subject + ".")}
+        elif event == "step" and subject not in excused and subject != holder:
+            if subject in succeeded_by:
+                raise Wrong("%s had two holders: %s ran at %s, after %s had begun at %s"
+                            % (lock, subject, at, *succeeded_by[subject]))
+            succeeded_by[holder] = (subject, at)
+            holder = subject
+    if holder is None:
+        raise Wrong("no job ran under " + lock)

@@ -6,7 +6,7 @@ import random
 import workers
 from harness import tap
 from harness.tap import expect, test
-from judge import Append, Call, Hold, Wrong, judge, judge_appends, judge_locks
+from judge import Append, Call, Hold, Wrong, judge, judge_appends, judge_jobs, judge_locks
 
 CHANGES = [(2, "a", "1"), (3, "b", "2"), (4, "a", "3"), (5, "a", None)]
 
@@ -145,6 +145,24 @@ def a_lock_held_twice_is_found(*_):
     expect(lock_verdict(hold("lock/a", 2, 2, ("2/1.1", "never", 4))), "a refused write that happened")
 
 
+def jobs_verdict(text):
+    try:
+        judge_jobs("lock", [(*event.split(), 0) for event in ("start n1.1, start n2.1, " + text).split(", ")])
+    except Wrong as wrong:
+        return str(wrong)
+    return None
+
+
+@test(plain=True)
+def a_job_that_runs_beside_its_successor_is_found(*_):
+    expect(not jobs_verdict("step n1.1, step n1.1, step n2.1, failure n1.1, step n2.1"), "one after the other")
+    expect(not jobs_verdict("step n1.1, crash n1, step n2.1, step n1.1, step n2.1"), "the holder's mount has crashed")
+    expect(jobs_verdict("step n1.1, step n2.1, step n1.1"), "an overlap")
+    expect(jobs_verdict("step n1.1, step n2.1, crash n2, step n1.1"), "the successor's mount has crashed")
+    expect(jobs_verdict("crash n1, start n1.2, step n1.2, step n2.1, step n1.2"), "a crash before the job")
+    expect(jobs_verdict("failure n1.1"), "no job ran")
+
+
 @test(plain=True)
 def a_torn_value_is_no_value(*_):
     chance = random.Random(1)
@@ -168,6 +186,9 @@ def each_lie_about_appended_lines_is_found(*_):
     maybe, never = Append("log", "2.1", 2), Append("log", "2.2", 2, "never")
     expect(verdict_of(["1.1", "1.2"], one, two, maybe, never) is None, "it was refused")
     expect(verdict_of(["2.1", "1.1", "1.2"], one, two, maybe) is None, "it was refused")
+    for where, may_pass in (("", False), ("another mount", True)):
+        later = Append("log", "2.3", 2, "ok", where)
+        expect((verdict_of(["2.3", "2.1"], maybe, later) is None) == may_pass, "a line before a retried one")
     for name, lines in {"lost": ["1.1", "1.2"], "twice": ["1.1", "1.2", "1.1", "1.3"], "order": ["1.2", "1.1", "1.3"],
                         "refused": ["1.1", "1.2", "1.3", "2.2"], "torn": ["1.1", "1.2", "1.31.4"]}.items():
         expect(verdict_of(lines, one, two, lost, never) is not None, "%s was not found" % name)

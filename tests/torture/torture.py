@@ -1,10 +1,11 @@
 #!/usr/bin/python3
-"""torture.py [--minutes M | --seconds S] [--members N] [--seed N] [--round-trip MS] [--mbit N] [--old PROGRAM] [--tap]
+"""torture.py [--minutes M | --seconds S] [--members N] [--seed N] [--round-trip MS] [--mbit N] [--old PROGRAM]
+           [--think MS] [--tap]
 
 A cluster of real processes, each in a network namespace of its own and on a disk
 of its own, is killed, stopped, cut off, starved of space and robbed of power,
 bits flip in its stores and its wall clocks jump, while workers call it through
-the API and through the mounts.  Afterwards everything heals, the members must
+the API and through the mounts, and jobs run under locks.  Afterwards everything heals, the members must
 agree, and every answer is judged.
 """
 
@@ -25,13 +26,15 @@ import time
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, os.pardir, "etcd"))
 
+import jobs  # noqa: E402
 import workers  # noqa: E402
 from harness import calls, disks, rig, tap  # noqa: E402
-from judge import Append, Call, Hold, Wrong, judge, judge_appends, judge_locks  # noqa: E402
+from judge import Append, Call, Hold, Wrong, judge, judge_appends, judge_jobs, judge_locks  # noqa: E402
 from wires import Wires  # noqa: E402
 
 CALL_LIMIT = 5 + 2 * 1.0  # seconds: what a call may take at a node that runs
 FAKETIME = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")
+LOCK_LASTS = 15  # seconds without a renewal
 YEAR = 365 * 24 * 3600
 
 
@@ -39,6 +42,7 @@ class Member(rig.Node):
     def __init__(self, base, number, size, wires):
         self.number = number
         self.name = "n%d" % number
+        self.network = wires.wrap(number)
         self.disk = disks.Disk(base, "ext4", 1024)
         peer = "http://%s:2380"
         mine, own = peer % Wires.address(number), "http://%s:2379" % Wires.address(number)
@@ -48,7 +52,7 @@ class Member(rig.Node):
         clock = ("env", "LD_PRELOAD=" + FAKETIME[0], "FAKETIME_TIMESTAMP_FILE=" + self.clock_file,
                  "FAKETIME_CACHE_DURATION=1", "FAKETIME_DONT_FAKE_MONOTONIC=1", "NO_FAKE_STAT=1")
         super().__init__(base=base, mounts=("m",), data=os.path.join(self.disk.path, "data"),
-                         wrap=wires.wrap(number) + clock, arguments=[
+                         wrap=self.network + clock, arguments=[
                              "--name", self.name, "--initial-cluster-token", "torture",
                              "--listen-peer-urls", mine, "--initial-advertise-peer-urls", mine,
                              "--listen-client-urls", own, "--advertise-client-urls", own,
@@ -94,6 +98,11 @@ class Member(rig.Node):
             if self.process is not None:
                 self.reap()
             self.spawn()
+
+    def reap(self, limit=20):
+        """Every end but a clean stop passes here."""
+        jobs.note_crash(os.path.dirname(self.base), self.name)
+        return super().reap(limit)
 
     def server(self):
         """The server's process; None while there is none, or it is only begun."""
@@ -163,7 +172,7 @@ class Torture:
         self.random = random.Random(options.seed)
         self.base = rig.directory()
         self.wires = Wires(options.members, options.round_trip, options.mbit)
-        self.members, self.faults, self.hung, self.pids = [], {}, [], []
+        self.members, self.faults, self.hung, self.pids, self.runners = [], {}, [], [], []
         self.chosen = [f for f in self.FAULTS if not options.only or f.__name__ in options.only]
         for n in range(1, options.members + 1):
             base = os.path.join(self.base, str(n))
@@ -178,6 +187,9 @@ class Torture:
                 os.kill(pid, signal.SIGKILL)
             except ProcessLookupError:
                 pass
+        for pid in self.runners:
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(pid, signal.SIGKILL)
         for m in self.members:
             m.close()
         self.wires.close()
@@ -244,6 +256,28 @@ class Torture:
             self.cut(m, True, True)
         self.lasts()
         self.wires.heal()
+
+    def lasts_as_long_as_a_lock(self):
+        """From before a holder is paused until after its successor has begun."""
+        self.lasts(LOCK_LASTS - 7, LOCK_LASTS + 7)
+
+    def long_cut(self):
+        """In a third of the cases no member reaches another."""
+        for m in self.members if self.random.random() < 1 / 3 else self.some():
+            self.cut(m, True, True)
+        self.lasts_as_long_as_a_lock()
+        self.wires.heal()
+
+    def long_stop(self):
+        """A clean stop. In half of the cases, the member's machine is cut off too."""
+        m = self.random.choice(self.members)
+        if m.alive() and m.is_ready():
+            m.stop(60)
+        if self.random.random() < 0.5:
+            self.cut(m, True, True)
+        self.lasts_as_long_as_a_lock()
+        self.wires.heal()
+        m.restart()
 
     def one_way(self):
         m = self.random.choice(self.members)
@@ -429,7 +463,7 @@ class Torture:
 
     FAULTS = [kill_one, kill_leader, kill_leader, kill_all, pause, pause, isolate, isolate, one_way, one_way,
               lose_packets, fill_disk, power_cut, failed_sync, replace_member, compact, compact, defragment,
-              flip_bits, flip_bits, step_clock, step_clock, slow_link, slow_disk]
+              flip_bits, flip_bits, step_clock, step_clock, slow_link, slow_disk, long_cut, long_stop]
 
     # --- a run ---
 
@@ -444,6 +478,8 @@ class Torture:
         os.makedirs(self.o.keep, exist_ok=True)
         for m in self.members:
             shutil.copy(m.log, os.path.join(self.o.keep, m.name + ".log"))
+        for path in glob.glob(jobs.log_of(self.base, "*")) + glob.glob(os.path.join(self.base, "jobs.err")):
+            shutil.copy(path, self.o.keep)
 
     def start(self):
         for m in self.members:
@@ -452,16 +488,20 @@ class Torture:
             m.wait_ready(30)
         os.makedirs(os.path.join(self.members[0].root, "t"), exist_ok=True)
         calls.put(os.path.join(self.members[0].root, "t", "%"), b"first:0:")  # the directory stays
+        os.mkdir(os.path.join(self.members[0].root, jobs.FOLDER))
 
     def start_workers(self):
         stop = os.path.join(self.base, "stop")
         addresses, roots = [m.address for m in self.members], [m.root for m in self.members]
-        jobs = [(workers.ByApi, (n, addresses, self.o.seed * 100 + n)) for n in range(3)]
-        jobs += [(workers.ByMount, (n, roots, self.o.seed * 100 + n)) for n in range(3, 6)]
-        jobs += [(workers.ByLock, (n, addresses, self.o.seed * 100 + n)) for n in range(6, 9)]
-        self.paths = [os.path.join(self.base, "history-%d" % i) for i in range(len(jobs))]
-        self.pids = [calls.in_child(workers.work, kind, arguments, stop, path)
-                     for (kind, arguments), path in zip(jobs, self.paths)]
+        kinds = [(workers.ByApi, (n, addresses, self.o.seed * 100 + n)) for n in range(3)]
+        kinds += [(workers.ByMount, (n, roots, self.o.seed * 100 + n)) for n in range(3, 6)]
+        kinds += [(workers.ByLock, (n, addresses, self.o.seed * 100 + n)) for n in range(6, 9)]
+        self.paths = [os.path.join(self.base, "history-%d" % i) for i in range(len(kinds))]
+        self.pids = [calls.in_child(workers.work, kind, arguments, stop, path, self.o.think / 1000)
+                     for (kind, arguments), path in zip(kinds, self.paths)]
+        # An old release may let a job run on without its lock.
+        self.runners = [calls.in_child(jobs.run, self.base, lock, m, ",".join(addresses), stop, self.o.seed)
+                        for lock in jobs.LOCKS for m in self.members if m.binary is None]
         return stop
 
     def collect(self, stop):
@@ -483,6 +523,13 @@ class Torture:
             history += calls_made
             slowest = max(slowest, took)
         return history, slowest
+
+    def await_jobs(self):
+        """No job stays paused, and none waits for a lock that nobody holds."""
+        def have_ended():
+            self.runners = [pid for pid in self.runners if os.waitpid(pid, os.WNOHANG)[0] == 0]
+            return not self.runners
+        tap.wait_until(have_ended, 4 * LOCK_LASTS, "the end of the jobs", pause=0.1)
 
     def heal(self):
         self.wires.heal()
@@ -537,6 +584,9 @@ class Torture:
         self.heal()
         time.sleep(2)
         history, slowest = self.collect(stop)
+        self.await_jobs()
+        for lock in jobs.LOCKS:
+            judge_jobs(lock, jobs.events(self.base, lock))
         revision = self.agree()
         for w in watchers:
             tap.wait_until(lambda: w.next > revision or w.wrong, 30, "a watch that has all revisions")
@@ -572,6 +622,11 @@ def report(t, history, slowest, took):
           % (len(history), t.o.members, took, ", ".join("%d %s" % (n, s) for s, n in sorted(by.items())), slowest))
     print("# the lock: taken %d times of %d, with %d writes under it, of which %d came after it was lost"
           % (sum(h.state == "ok" for h in holds), len(holds), len(writes), writes.count("never")))
+    for lock in jobs.LOCKS:
+        events = jobs.events(t.base, lock)
+        ran = {job for event, job, _ in events if event == "step"}
+        print("# %s: %d jobs ran, of which %d failed or were killed"
+              % (lock, len(ran), sum(event == "failure" and job in ran for event, job, _ in events)))
     print("# %d faults: %s" % (sum(t.faults.values()), ", ".join(
         "%d %s" % (n, f) for f, n in sorted(t.faults.items()))))
     print("# %d stores were repaired" % sum(calls.read(m.log).count(b"the previous store is kept") for m in t.members))
@@ -586,6 +641,7 @@ def main():
     flags.add_argument("--round-trip", type=int, default=0, metavar="MS", help="delay the packets between members")
     flags.add_argument("--mbit", type=int, default=0, metavar="N", help="limit each link between members to N Mbit/s")
     flags.add_argument("--old", type=os.path.abspath, metavar="PROGRAM", help="run this keelfs on every second member")
+    flags.add_argument("--think", type=int, default=0, metavar="MS", help="let each worker rest between its calls")
     flags.add_argument("--tap", action="store_true")
     flags.add_argument("--keep", metavar="DIR", help="the histories and the members' logs go there")
     flags.add_argument("--only", action="append", choices=sorted({f.__name__ for f in Torture.FAULTS}),
@@ -599,11 +655,12 @@ def main():
     replay = "./dev torture --seed %d --seconds %g --members %d" % (o.seed, o.seconds, o.members)
     replay += " --round-trip %d" % o.round_trip if o.round_trip else ""
     replay += " --mbit %d" % o.mbit if o.mbit else ""
+    replay += " --think %d" % o.think if o.think else ""
     replay += " --old " + o.old if o.old else ""
     try:
         if os.geteuid() != 0:
             raise tap.Skip("namespaces and loop devices need root")
-        for program in ("ip", "tc", "nft", "nsenter", "strace", "mkfs.ext4"):
+        for program in ("flock", "ip", "tc", "nft", "nsenter", "strace", "mkfs.ext4"):
             rig.need_program(program)
         if not FAKETIME:
             raise tap.Skip("libfaketime is not installed")
