@@ -6,7 +6,7 @@
 
 struct fs;
 
-/* Changes fs_options.has_credential. The next fs_checkpoint() updates the modes
+/* Changes fs_options.assumes_auth. The next fs_checkpoint() updates the modes
  * that the kernel has cached. */
 void fs_assume_authentication(struct fs *fs, bool is_on);
 

@@ -312,7 +312,7 @@ static enum status start_node(struct server *s, struct fault *reterr)
     struct enroll_options enrollment = server_options_to_enroll(s->options);
     /* Enrollment enables authentication only after the mounts have begun to
      * serve, and a restored store has its secrets by then. */
-    s->fs_options.has_credential = enrollment.pki_dir[0] != '\0';
+    s->fs_options.assumes_auth = enrollment.pki_dir[0] != '\0';
     enrollment.survey = s->survey = survey_new(s->loop, node_kv(s->node));
     const struct enroll_tls tls = server_tls_to_enroll(s->tls);
     st = enroll_start(s->loop, s->node, &enrollment, &tls, was_refused, s,

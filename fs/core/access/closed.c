@@ -52,12 +52,12 @@ static bool has_opened_prefix(const struct fs *fs)
 
 void fs_assume_authentication(struct fs *fs, bool is_on)
 {
-    fs->options.has_credential = is_on;
+    fs->options.assumes_auth = is_on;
 }
 
 static bool closes_entries(const struct fs *fs)
 {
-    struct auth_facts facts = {.enabled = fs->options.has_credential};
+    struct auth_facts facts = {.enabled = fs->options.assumes_auth};
     if (!facts.enabled && fs->options.auth != NULL) {
         auth_facts(fs->options.auth, BYTES_NONE, &facts);
     }
