@@ -7,15 +7,14 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
 
+#include "lib/base/clock.h"
 #include "lib/base/dir.h"
 #include "lib/base/disk.h"
 #include "lib/base/file.h"
 #include "lib/base/must.h"
 #include "lib/base/text.h"
-#include "lib/base/time_units.h"
 #include "node/bootstrap/identity.h"
 #include "node/bootstrap/join.h"
 #include "node/snapshot/restore_members.h"
@@ -346,13 +345,10 @@ enum status restore_skip_revisions(const char *store_dir, int64_t *ret_revision,
 {
     struct store_options so;
     struct store *store;
-    struct timespec now;
     store_options_default(&so);
     enum status st = store_open(store_dir, &so, &store, reterr);
     if (st == ST_OK) {
-        must(clock_gettime(CLOCK_REALTIME, &now) == 0);
-        st = store_skip_revisions(store, now.tv_sec * SECOND_NS + now.tv_nsec,
-                                  reterr);
+        st = store_skip_revisions(store, clock_ns(CLOCK_REALTIME), reterr);
         *ret_revision = store_revision(store);
         store_close(store);
     }
