@@ -39,7 +39,9 @@ static enum status refusal_of(const struct client *c,
     if (c->credentials.user != NULL && credentials_are_old(q->code, how.text)) {
         return ST_OK; /* the next login gets a new token */
     }
-    return st == ST_DENIED || st == ST_USER_EMPTY ? st : ST_OK;
+    return st == ST_DENIED || st == ST_USER_EMPTY || st == ST_AUTH_TOKEN
+               ? st
+               : ST_OK;
 }
 
 void reach_failed(struct client *c, const struct channel_call *q,

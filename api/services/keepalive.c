@@ -6,6 +6,7 @@
 
 #include <stdlib.h>
 
+#include "api/auth/ticket.h"
 #include "api/internal.h"
 #include "lib/proto/kv_response.h"
 #include "lib/proto/rpc.pb-c.h"
@@ -169,7 +170,9 @@ static void take(struct grpc_call *grpc, struct bytes message)
         .call = {.done = renewed, .caller = &r->identity.caller},
         .op = KV_LEASE_KEEPALIVE,
         .id = ((Etcdserverpb__LeaseKeepAliveRequest *)m)->id};
-    if (api_auth_waives_login(a, &r->identity)) {
+    const bool has_ticket =
+        r->lease.id != 0 && r->lease.id == api_ticket_lease(a, grpc);
+    if (has_ticket || api_auth_waives_login(a, &r->identity)) {
         r->lease.call.caller = NULL;
     }
     proto_free(&budget, m);

@@ -165,6 +165,7 @@ static void on_renewal(struct lease_keeper *k, enum status st)
     /* Without the right to renew it, nobody will ever continue the holders. If
      * the connection itself is refused, a renewal only times out. */
     const bool is_refused = st == ST_DENIED || st == ST_USER_EMPTY ||
+                            st == ST_AUTH_TOKEN ||
                             client_is_refused(keeper.service.client);
     const bool has_expired = job_now_ns() > keeper.pause_ns + FS_LOCK_KILL_NS;
     if (st == ST_OK) {
@@ -225,6 +226,18 @@ static bool is_done(void)
            (keeper.state == RELIEVED && keeper.locks.paused.count == 0);
 }
 
+/* A ticket cannot revoke the lease, which then expires without records. */
+static void release(void)
+{
+    enum status st = lease_keeper_revoke(&keeper.lease, NULL);
+    if (st == ST_AUTH_TOKEN) {
+        st = ST_OK;
+        for (size_t i = 0; st == ST_OK && i < keeper.locks.count; i++) {
+            st = write_record(i);
+        }
+    }
+}
+
 static void keep(void)
 {
     for (int64_t retry_ns = 0; !is_done();) {
@@ -239,8 +252,7 @@ static void keep(void)
     }
     fs_paused_resume(&keeper.locks.paused); /* what ended holders have left */
     if (keeper.state == KEEPING) {
-        (void)!lease_keeper_revoke(&keeper.lease,
-                                   NULL); /* or else it expires */
+        release();
     } else {
         lease_keeper_stop(&keeper.lease);
     }

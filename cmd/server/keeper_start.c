@@ -15,11 +15,14 @@
 #include "lib/base/file.h"
 #include "lib/base/log.h"
 #include "lib/base/text.h"
+#include "lib/kv/lock_ticket.h"
 #include "node/admin/upkeep.h"
 #include "node/replica/members/membership.h"
+#include "store/auth.h"
 
 static struct {
     struct buf variables; /* each NAME=VALUE ends with a NUL; the last counts */
+    struct buf secret;    /* of a member's tickets; empty if it has none */
     bool is_vital;        /* no quorum exists without this member */
 } settings;
 
@@ -28,19 +31,6 @@ void keeper_set(const char *variable, const char *value)
     if (value != NULL && value[0] != '\0') {
         buf_printf(&settings.variables, "%s=%s", variable, value);
         buf_append_byte(&settings.variables, 0);
-    }
-}
-
-/* A member has no password of its own, so its environment may give one. Without
- * the password, the keeper would ask for it and fail. */
-static void pass_login(void)
-{
-    const char *user = getenv("ETCDCTL_USER");
-    const char *password = getenv("ETCDCTL_PASSWORD");
-    const bool has_password = password != NULL && password[0] != '\0';
-    if (user != NULL && (has_password || strchr(user, ':') != NULL)) {
-        keeper_set("ETCDCTL_USER", user);
-        keeper_set("ETCDCTL_PASSWORD", password);
     }
 }
 
@@ -71,8 +61,24 @@ void keeper_use_member(const struct node *node, const struct server_options *o)
         keeper_set("ETCDCTL_CACERT", o->tls.asking.ca_file);
         keeper_set("ETCDCTL_CERT", o->tls.asking.cert_file);
         keeper_set("ETCDCTL_KEY", o->tls.asking.key_file);
-        pass_login();
     }
+    buf_clear(&settings.secret);
+    if (o->pki_dir[0] == '\0' && node->store != NULL) {
+        struct auth_facts facts;
+        store_auth_facts(node->store, bytes_of(KV_LOCK_TICKET_USER), &facts);
+        buf_append(&settings.secret, facts.secret);
+    }
+}
+
+static void set_ticket(struct bytes kept)
+{
+    scoped_buf ticket = {0};
+    struct fs_kept locks;
+    if (fs_kept_read(kept, &locks) &&
+        kv_lock_ticket(buf_bytes(&settings.secret), locks.lease, &ticket)) {
+        keeper_set("ETCDCTL_AUTH_JWT_TOKEN", buf_text(&ticket));
+    }
+    fs_kept_fini(&locks);
 }
 
 /* The keeper gets none of the server's variables, which it would misread. */
@@ -119,6 +125,7 @@ void keeper_start(struct fs *fs, const char *path, bool is_restart)
     if (!fs_leave_locks(fs, &kept)) {
         return;
     }
+    set_ticket(buf_bytes(&kept));
     const char *const words[] = {"keelfs",
                                  "lock-keeper",
                                  is_restart ? "--restart" : "--restart=false",

@@ -6,6 +6,8 @@ KEELFS=build/cmd/keelfs tests/etcd/access_test.py [NAME...]"""
 
 from __future__ import annotations
 
+import base64
+import hashlib
 import os
 import re
 import socket
@@ -320,6 +322,53 @@ def cve_2026_73499_a_watch_from_a_key_on_needs_all_of_them(at: list[str]) -> Non
         watch = pb.WatchRequest(create_request=pb.WatchCreateRequest(key=b"q", range_end=end))
         answer = ask(side, "etcdserverpb.Watch/Watch", watch, "other")
         tap.expect_equal(is_refused(answer), not allowed, "refused with the end %r" % end)
+
+
+# Danger: the ticket of a stopped member's locks opens more than their lease and records.
+@tap.test(limit=60)
+def a_lock_ticket_covers_only_its_lease_and_its_records(at: list[str]) -> None:
+    import users
+    from schema import pb
+    side = users.Side(at[0])
+    side.client.wait_serving()
+    hashed = b"$2a$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyOeW"
+    own, other, missing = (b"\0keelfs/locks/%016x/%016x" % pair for pair in ((1, 8), (1, 9), (2, 8)))
+    for lease, key in ((8, own), (9, other)):
+        side.must("etcdserverpb.Lease/LeaseGrant", pb.LeaseGrantRequest(ID=lease, TTL=600))  # like a member's, it has no owner
+        side.must("etcdserverpb.KV/Put", pb.PutRequest(key=key, value=b"name f", lease=lease))
+    side.begin({})
+    side.must("etcdserverpb.Auth/UserChangePassword", pb.AuthUserChangePasswordRequest(
+        name="root", hashedPassword=base64.b64encode(hashed).decode()), "root")
+    for who, secret in (("keeper", hashed), ("(no secret)", b"")):
+        side.tokens[who] = "lock-%016x-" % 8 + hashlib.sha256(secret + b" lock ticket %016x" % 8).hexdigest()
+
+    def put(key: bytes, lease: int = 8, **more: Any) -> Any:
+        return pb.RequestOp(request_put=pb.PutRequest(key=key, value=b"name g", lease=lease, **more))
+
+    def delete(key: bytes, **more: Any) -> Any:
+        return pb.RequestOp(request_delete_range=pb.DeleteRangeRequest(key=key, **more))
+
+    def if_exists(key: bytes, *success: Any, result: int = 1, **more: Any) -> tuple[str, Any]:
+        compare = pb.Compare(key=key, target=2, result=result, mod_revision=0)
+        return "KV/Txn", pb.TxnRequest(compare=[compare], success=success, **more)
+
+    for method, request in (
+            ("Lease/LeaseKeepAlive", pb.LeaseKeepAliveRequest(ID=9)), ("Lease/LeaseRevoke", pb.LeaseRevokeRequest(ID=8)),
+            ("KV/Range", pb.RangeRequest(key=own)), ("KV/Txn", pb.TxnRequest(success=[put(own)])),
+            if_exists(other, delete(other)), if_exists(own, delete(other)), if_exists(own, put(KEY)), if_exists(KEY, put(KEY)),
+            if_exists(own, put(own, 9)), if_exists(own, put(own, prev_kv=True)), if_exists(own, delete(own, range_end=b"z")),
+            if_exists(own, put(own), put(KEY)), if_exists(missing, put(missing), failure=[put(KEY)]),
+            if_exists(missing, put(missing), result=0)):
+        tap.expect(is_refused(ask(side, "etcdserverpb." + method, request, "keeper")), "allowed: %s %s" % (method, request))
+    for method, (need, request) in rows().items():
+        is_open = need == "all" or method.endswith(("/Status", "/MemberList"))
+        if request is not None:
+            tap.expect_equal(is_refused(ask(side, method, request, "keeper")), not is_open, method + " is refused")
+    for method, request in (("Lease/LeaseKeepAlive", pb.LeaseKeepAliveRequest(ID=8)),
+                            if_exists(own, put(own)), if_exists(own, delete(own))):
+        tap.expect(is_refused(ask(side, "etcdserverpb." + method, request, "(no secret)")), "a wrong ticket: %s" % request)
+        answer = ask(side, "etcdserverpb." + method, request, "keeper")
+        tap.expect(getattr(answer, "succeeded", False) or getattr(answer, "TTL", 0) > 0, "%s: %s" % (request, answer))
 
 
 # Danger (D37): a user who lost a permission keeps receiving events.

@@ -9,7 +9,6 @@ import os
 import signal
 import subprocess
 import sys
-from unittest import mock
 
 from harness import calls, cluster, rig, tap
 from harness.cable import Cable
@@ -257,21 +256,26 @@ def locks_outlast_a_long_restart_and_a_stop_of_the_only_member(base):
 
 
 @test(limit=120, needs=NEEDS)
-def with_passwords_a_keeper_logs_in_or_kills_the_holders(base):
+def with_passwords_a_keeper_needs_no_login_until_roots_password_changes(base):
     with contextlib.ExitStack() as stack:
         members, holders = [], []
-        for login in ({"ETCDCTL_USER": "root:pw"}, {}):
+        for _ in range(2):
             member = Server(rig.directory(base), arguments=("--bcrypt-cost", "4"))
             member.mounts = [rig.directory(member.base)]
-            with mock.patch.dict(os.environ, login):
-                stack.enter_context(contextlib.closing(member)).start()
+            stack.enter_context(contextlib.closing(member)).start()
             for words in ("user add root:pw", "user grant-role root root", "auth enable"):
                 ctl(member, *words.split())
             members.append(member)
             holders.append(Holder(member.base, member.mounts[0] + "/a"))
+        short = Holder(members[0].base, members[0].mounts[0] + "/short")
         for member in members:
             expect_equal(member.stop(), 0)
             member.start()
+        done = run("--endpoints", members[1].endpoint, "--user=root:pw", "user", "passwd", "root", "--interactive=false",
+                   input="new\n")
+        expect_equal(done.returncode, 0, done.stderr)
+        short.finishes()
+        take(short.lock)
         kept, lost = holders
         lost.becomes("ended")
         lost.is_killed()
