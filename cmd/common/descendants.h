@@ -17,6 +17,8 @@ size_t descendants_list(struct descendant **ret);
 /* Prints a line with `text` and the living descendants other than `except`, if
  * there are any and standard error would not block. */
 void descendants_report(const char *text, pid_t except);
+/* The same for the descendants that this process may not signal. */
+void descendants_report_foreign(const char *text);
 /* Reaps children, and sends SIGKILL to the remaining descendants. Returns true
  * if there were none. */
 bool descendants_kill_own(void);

@@ -3,6 +3,7 @@
 
 import contextlib
 import os
+import shutil
 import signal
 import subprocess
 
@@ -10,6 +11,8 @@ from harness import calls, remote, rig, tap
 from harness.cable import Cable
 from harness.locks import Job, own_interface
 from harness.tap import expect, expect_equal, test
+
+STRANGER = 54321
 
 
 class Site:
@@ -145,6 +148,32 @@ def a_lost_carrier_pauses_the_command(base):
         site.cable.cut()
         site.run("lock", "l", "true")
         expect_equal(site.job.state(), "paused")
+
+
+@test(limit=120, needs=("setpriv",))
+def a_command_of_another_user_is_refused_and_such_a_descendant_is_named(base):
+    rig.need_root("for a set-user-ID program")
+    if os.statvfs(base).f_flag & os.ST_NOSUID:
+        raise tap.Skip("the temporary directory is mounted with nosuid")
+    os.chmod(base, 0o755)
+    for name, source, mode in (("keelfs", rig.keelfs(), 0o755), ("become", shutil.which("setpriv"), 0o4750)):
+        shutil.copy(source, base + "/" + name)
+        os.chown(base + "/" + name, 0, STRANGER)
+        os.chmod(base + "/" + name, mode)
+    with site_of(base) as site, open(site.log, "w") as log:
+        lock = [base + "/keelfs", "--endpoints", site.cable.endpoint, "lock", "--ttl=3", "l", "--"]
+        stranger = {"user": STRANGER, "group": STRANGER, "cwd": base, "env": {"PATH": "/nowhere:%s:/usr/bin:/bin" % base}}
+        for program in ("become", "./become"):
+            done = subprocess.run([*lock, program, "--reuid=0", "echo", "ran"], capture_output=True, text=True, **stranger)
+            expect(done.returncode != 0 and "sudo keelfs lock" in done.stderr and done.stdout == "", done)
+        expect_equal(subprocess.run([*lock, base + "/become", "true"]).returncode, 0, "the status for root")
+        site.holder = subprocess.Popen([*lock, "env", "become", "--reuid=0", *site.job.words], stderr=log, **stranger)
+        site.job.works()
+        site.cable.cut()
+        site.says("another user's processes cannot be paused")
+        site.run("lock", "l", "true")
+        site.cable.mend()
+        expect_equal(site.holder.wait(), 1)
 
 
 @test(limit=120)
