@@ -5,6 +5,7 @@ import contextlib
 import glob
 import json
 import os
+import re
 import signal
 import subprocess
 
@@ -76,8 +77,14 @@ def status_names_a_save_that_a_stop_has_dropped_until_it_is_deleted(_):
         path = copy_in(m.root + directory, "of-" + m.name)
         expect_equal(calls.read(path), b"result")
         expect("/of-" + m.name in unsaved(m), "status on %s does not name the file" % m.name)
-        os.remove(path)
+        os.rename(path, m.root + "/copy")
         expect_equal(unsaved(m), "")
+        os.rename(m.root + "/copy", path)
+    for m in (web, n1):
+        m.stop()
+        said = m.run("leave", "--force")
+        named = re.findall(r"failed saves remains in (.*?);", said)
+        expect_equal([calls.read(copy_in(directory, "of-" + m.name)) for directory in named], [b"result"], said)
 
 
 @test(limit=60)

@@ -115,7 +115,7 @@ def uninstalling_removes_only_what_keelfs_installed_and_lists_the_data(_):
     expect("installed nothing" in m.run("uninstall") and (root / "opt/bin/keelfs").exists(), "a mere copy is removed")
     own = create("etc/systemd/system/keelfs-mount.service", "etc/systemd/system/keelfs.service.d/override.conf",
                  "sbin/mount.keelfs", "opt/share/keelfs/notes", "etc/default/keelfs", "etc/keelfs/left/choices",
-                 "srv/data.left-5/store", "srv/backups/1", "var/lib/keelfs-agent/app/a")
+                 "srv/data.left-5/store", "srv/backups/1", "var/lib/keelfs-agent/app/a", "var/lib/keelfs-mount/unsaved/a")
     m.write("etc/keelfs/left/choices", "--backup-dir=/srv/backups\0ETCD_DATA_DIR=/srv/data\0")
     m.run("install")
     before = files_below(root)
@@ -136,7 +136,7 @@ def uninstalling_removes_only_what_keelfs_installed_and_lists_the_data(_):
            "etc/systemd/system.attached/app.service.d/keelfs-leader.conf")
     listed = re.findall(r"^  %s(/.*)" % re.escape(m.root), m.run("uninstall"), re.M)
     expect_equal(sorted(listed), ["/etc/default/keelfs", "/etc/keelfs", "/srv/backups", "/srv/data.left-5",
-                                  "/var/lib/keelfs-agent"])
+                                  "/var/lib/keelfs-agent", "/var/lib/keelfs-mount"])
     left = {path for top in (units.parent, *map(root.joinpath, ("etc/sysusers.d", "opt", "sbin")))
             for path in top.rglob("*") if path.is_symlink() or not path.is_dir()}
     expect_equal((left - own, {path for path in own if not path.exists()}), (set(), set()), "left, and lost")

@@ -300,8 +300,10 @@ def removal(n1, n2, n3, web, n4):
     eventually(web, "! cat /cluster/conf")
     say(n4, "dpkg -P keelfs-server 2>&1", "kept the member's data")
     say(n4, "test -e /var/lib/keelfs/store -a -e /etc/keelfs/pki/ca.key && rm -r /etc/keelfs /etc/default/keelfs")
+    web.put("/var/lib/keelfs-mount/unsaved/report", "secret")
     for m in (web, n4):
-        say(m, "dpkg -P keelfs-server keelfs")
+        say(m, "dpkg -P keelfs-server keelfs", "unsaved/report" if m is web else "")
+        say(m, "test ! -e /var/lib/keelfs-mount")
         expect_equal(say(m, "findmnt /cluster; find /etc -name 'keelfs*'; find /var/cache -name cache.mdb"), "",
                      "what remains on " + m.name)
 
