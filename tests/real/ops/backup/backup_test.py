@@ -264,6 +264,24 @@ def the_history_of_a_busy_file_does_not_enlarge_the_backups(base):
 
 
 @test(limit=120)
+def a_history_that_is_not_measured_yet_displaces_no_backup(base):
+    folder = base + "/backups"
+    with group.Group(base) as g:
+        m = g.first(arguments=["--backup-dir", folder, "--backup-max-bytes", "16MiB", "--quota-backend-bytes", "32MiB"])
+        (first,) = tap.wait_until(lambda: backups(folder), 20, "a backup")
+        replace(m.root + "/image", 19, 1000000)
+        tap.wait_until(lambda: m.said("the history is not saved"), 20, "the warning")
+        m.stop()
+        old = os.path.join(folder, os.path.basename(first).rsplit("-", 1)[0] + "-20200101T000000Z.snapshot")
+        os.rename(first, old)
+        m.arguments[m.arguments.index("32MiB")] = "1GiB"  # or else the history budget would measure the store
+        m.start()
+        tap.wait_until(lambda: set(backups(folder)) - {old}, 30, "the next backup")
+        m.stop()
+        expect(backups(folder)[0] == old and sizes(folder)[-1] < 4 << 20, "the backups: %s" % sizes(folder))
+
+
+@test(limit=120)
 def the_history_is_saved_before_a_busy_file_displaces_it(base):
     folder = base + "/backups"
     with group.Group(base) as g:
