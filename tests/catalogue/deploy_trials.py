@@ -88,7 +88,8 @@ class Deploying(Trials):
         if self.deploy()[0] != 0:
             self.judge("typo", self.arrives(2))
         else:
-            is_swallowed = service.swallows_typo and not (service.check or service.reload_ignores_typo) and all(self.fleet.numbers())
+            is_unnoticed = service.swallows_typo and not (service.check or service.reload_ignores_typo)
+            is_swallowed = is_unnoticed and all(self.fleet.numbers())
             self.set("typo", Cell("the release is deployed", is_excused=is_swallowed))
         self.edit_draft("mend; ")
         self.deploy_well("heals")

@@ -17,12 +17,13 @@ def describe(row):
     check = row.get("CHECK", "")
     is_short = check and len(check) < 60 and "|" not in check
     own = ["`%s`" % pattern for pattern in row.get("IGNORE", "").split()] + ["what the daemon writes"] * ("OWN_WRITES" in row)
-    return "| %s | %s | %s | %s |\n" % (row["NAME"], "reload" if "RELOAD" in row else "restart",
-                                        "`%s`" % check.removesuffix(" >/dev/null") if is_short else "a script" if check else "", ", ".join(own))
+    shown = "`%s`" % check.removesuffix(" >/dev/null") if is_short else "a script" if check else ""
+    return "| %s | %s | %s | %s |\n" % (row["NAME"], "reload" if "RELOAD" in row else "restart", shown, ", ".join(own))
 
 
 def table():
-    return MARK + "\n\n| service | a change | check | stays local |\n|---|---|---|---|\n" + "".join(map(describe, entry.KNOWN.values()))
+    head = "\n\n| service | a change | check | stays local |\n|---|---|---|---|\n"
+    return MARK + head + "".join(map(describe, entry.KNOWN.values()))
 
 
 def regenerated(page):

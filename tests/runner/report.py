@@ -14,7 +14,8 @@ PLAN = re.compile(r"1\.\.(\d+)(?: *# *skip\S*[: ]*(.*))?$", re.I)
 REASON = re.compile(r"# *skip: *(.*)$", re.I)
 
 # CI and a release accept these reasons. sshd and Postfix are installed only on the Debian machines.
-EXPECTED_SKIP = re.compile(r"with AddressSanitizer$|^this service is only shared|^ETCD3_SOURCES |^(sshd|postmap, postconf) is not installed"
+EXPECTED_SKIP = re.compile(r"with AddressSanitizer$|^this service is only shared"
+                           r"|^ETCD3_SOURCES |^(sshd|postmap, postconf) is not installed"
                            r"|^etcd does not keep it"
                            r"|^the published raft scripts are not here")
 # CI also accepts these. For a release, the program must run again.

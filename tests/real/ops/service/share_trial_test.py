@@ -6,7 +6,8 @@ import re
 
 from harness import rig, tap
 from harness.tap import expect, expect_equal, test
-from share_site import ENABLED, SERVICE, SHARE, Site, all_run, cluster, expect_held_back, expect_unharmed, first_to_load, init, join
+from share_site import (ENABLED, SERVICE, SHARE, Site, all_run, cluster, expect_held_back, expect_unharmed, first_to_load, init,
+                        join)
 
 in_the_soak = test(limit=600, soak="boots machines, and waits for trials")
 
