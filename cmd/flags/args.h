@@ -13,7 +13,7 @@
 #define CTL_BOOL   FLAG_BOOL
 #define CTL_INT    FLAG_INT
 #define CTL_COUNT  FLAG_COUNT
-#define CTL_TIME   FLAG_DURATION
+#define CTL_TIME   FLAG_TIME
 #define CTL_SIZE   FLAG_SIZE
 #define CTL_LIST   FLAG_TEXTS
 

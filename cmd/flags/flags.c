@@ -79,6 +79,8 @@ static const struct {
     [FLAG_COUNT] = {" N", flag_value_int, "not a whole number"},
     [FLAG_DURATION] = {" TIME", duration_parse,
                        "not a duration (such as 500ms, 10s or 1h30m)"},
+    [FLAG_TIME] = {" TIME", duration_parse_setting,
+                   "not a duration (such as 500ms, 10s or 1h30m)"},
     [FLAG_SECONDS] = {" TIME", flag_value_seconds,
                       "not a whole number of seconds (such as 90 or 5m)"},
     [FLAG_MILLISECONDS] =

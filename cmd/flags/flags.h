@@ -32,9 +32,10 @@ enum flag_kind {
     FLAG_TEXTS,  /* repeatable; any number of any texts */
     FLAG_JOINED, /* repeatable; one text, with commas between the values */
     FLAG_BOOL,
-    FLAG_INT,   /* may be negative */
-    FLAG_COUNT, /* 0 or more */
-    FLAG_DURATION,
+    FLAG_INT,          /* may be negative */
+    FLAG_COUNT,        /* 0 or more */
+    FLAG_DURATION,     /* etcd's: it needs a unit */
+    FLAG_TIME,         /* keelfs's own: seconds, unless it has a unit */
     FLAG_SECONDS,      /* a count of seconds, or a duration */
     FLAG_MILLISECONDS, /* a count of milliseconds, or a duration */
     FLAG_SIZE,         /* a count of bytes, or a size such as 8GiB */
@@ -92,6 +93,7 @@ struct flag_setting {
     size_t count;
     const char *origin;   /* "--name", "ETCD_NAME" or where in which file */
     const char *shadowed; /* the variable, when the line has the flag too */
+    bool is_sequence;     /* it was a YAML sequence */
 };
 
 struct flags {

@@ -11,6 +11,9 @@ size_t flags_row(const struct flags *f, const char *name, size_t size);
  * malformed, or the kind has no number. */
 bool flag_number(enum flag_kind kind, const char *text, int64_t *ret) MUST_USE;
 
+/* Translates YAML 1.1's additional boolean words to "true" or "false". */
+const char *flags_bool_word(const char *text);
+
 /* The text belongs to f from now on. */
 char *flags_keep(struct flags *f, char *text);
 

@@ -46,3 +46,32 @@ bool comma_list_has(const char *list, const char *part, size_t size)
     }
     return false;
 }
+
+static size_t typed_part_size(const char *text, const char *separators)
+{
+    size_t size = 0;
+    while (strchr(separators, text[size]) == NULL) { /* or the final NUL */
+        const char *at = text + size;
+        const char *close = *at == '['   ? strchr(at, ']')
+                            : *at == '{' ? strchr(at, '}')
+                                         : NULL;
+        const bool is_escape = at[0] == '\\' && at[1] != '\0';
+        size += close != NULL ? (size_t)(close - at) + 1 : is_escape ? 2 : 1;
+    }
+    return size;
+}
+
+const char *typed_list_next(const char **list, const char *separators,
+                            size_t *ret_size)
+{
+    while (**list != '\0') {
+        const char *part = *list;
+        *ret_size = typed_part_size(part, separators);
+        *list += *ret_size + (part[*ret_size] != '\0');
+        part = comma_list_trim(part, ret_size);
+        if (*ret_size > 0) {
+            return part;
+        }
+    }
+    return NULL;
+}

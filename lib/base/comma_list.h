@@ -12,4 +12,10 @@ bool comma_list_has(const char *list, const char *part, size_t size);
 /* Removes the blanks around one part. */
 const char *comma_list_trim(const char *text, size_t *size);
 
+/* Like comma_list_next(), but each of `separators` ends a part, unless it
+ * follows a backslash or is inside [] or {}. */
+const char *typed_list_next(const char **list, const char *separators,
+                            size_t *ret_size);
+#define TYPED_LIST_SEPARATORS ", \t\r\n"
+
 #endif

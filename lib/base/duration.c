@@ -1,5 +1,8 @@
 #include "lib/base/duration.h"
 
+#include <stdio.h>
+#include <stdlib.h>
+
 #include "lib/base/text.h"
 
 static const struct text_unit units[] = {
@@ -31,4 +34,23 @@ bool duration_parse(const char *text, int64_t *ret_ns)
     } while (*text != '\0');
     *ret_ns = negative ? -ns : ns;
     return true;
+}
+
+bool duration_parse_setting(const char *text, int64_t *ret_ns)
+{
+    char *end, unit[8];
+    int64_t unit_ns;
+    if (duration_parse(text, ret_ns)) {
+        return true;
+    }
+    const double count = strtod(text, &end);
+    (void)snprintf(unit, sizeof unit, "1%.4s", *end != '\0' ? end : "s");
+    if (end == text || strpbrk(end, "0123456789.") != NULL ||
+        !duration_parse(unit, &unit_ns)) {
+        return false;
+    }
+    const double ns = count * (double)unit_ns + (count < 0 ? -0.5 : 0.5);
+    const bool fits = ns > (double)INT64_MIN && ns < (double)INT64_MAX;
+    *ret_ns = fits ? (int64_t)ns : 0;
+    return fits;
 }

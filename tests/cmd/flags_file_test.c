@@ -46,6 +46,55 @@ static const char *review(struct rig *r)
     return r->trace;
 }
 
+TEST(flags_file, a_number_is_seconds_only_in_the_settings_that_etcd_lacks)
+{
+    static const struct {
+        const char *name, *text;
+        int64_t wanted_ms;
+    } rows[] = {
+        {"backup-interval", "30", 30000},
+        {"backup-interval", "0.3", 300},
+        {"backup-interval", "1h30m", 5400000},
+        {"backup-interval", "3600000000000", 3600000},
+        {"backup-interval", "500000000", 500},
+        {"history-min-age", "86400", 86400000},
+        {"cert-lifetime", "315360000", 315360000000},
+        {"grpc-keepalive-timeout", "30000000", 30},
+    };
+    for (size_t i = 0; i < count_of(rows); i++) {
+        struct rig r;
+        char line[96];
+        (void)snprintf(line, sizeof line, "%s: %s\n", rows[i].name,
+                       rows[i].text);
+        EXPECT_INT(read_text(&r, line), ST_OK);
+        EXPECT_INT(flags_duration_ns(&r.flags, rows[i].name),
+                   rows[i].wanted_ms * 1000000);
+        flags_fini(&r.flags);
+    }
+}
+
+TEST(flags_file, only_read_leases_has_variables_with_both_prefixes)
+{
+    static struct {
+        char first[48], second[48];
+        bool is_on;
+    } rows[] = {
+        {"KEELFS_READ_LEASES=false", "KEELFS_DATA_DIR=/elsewhere", false},
+        {"KEELFS_READ_LEASES=off # it is suspended", "A=1", false},
+        {"KEELFS_READ_LEASES=true", "ETCD_READ_LEASES=false", false},
+        {"ETCD_READ_LEASES=true", "KEELFS_READ_LEASES=true", true},
+    };
+    for (size_t i = 0; i < count_of(rows); i++) {
+        struct flags f;
+        char *const environment[] = {rows[i].first, rows[i].second, NULL};
+        flags_init(&f, server_flags, server_flags_count);
+        EXPECT_INT(flags_read_environment(&f, environment, NULL), ST_OK);
+        EXPECT(flags_bool(&f, "read-leases") == rows[i].is_on);
+        EXPECT(!flags_given(&f, "data-dir"));
+        flags_fini(&f);
+    }
+}
+
 TEST(flags_file, values_lists_and_groups_are_flags)
 {
     struct rig r;

@@ -1,5 +1,6 @@
 #include "cmd/deploy/agent/agent_settings.h"
 
+#include <fnmatch.h>
 #include <glob.h>
 #include <libgen.h>
 #include <stdio.h>
@@ -28,10 +29,10 @@ static const struct flag keys[] = {
     KEY("directory", FLAG_TEXT, ""),   KEY("check", FLAG_TEXT, ""),
     KEY("reload", FLAG_TEXT, ""),      KEY("health", FLAG_TEXT, ""),
     KEY("machine", FLAG_TEXT, ""),     KEY("state", FLAG_TEXT, ""),
-    KEY("report", FLAG_BOOL, "true"),  KEY("timeout", FLAG_DURATION, "30s"),
+    KEY("report", FLAG_BOOL, "true"),  KEY("timeout", FLAG_TIME, "30s"),
     KEY("install", FLAG_TEXT, "link"), KEY("keep", FLAG_LIST, ""),
-    KEY("ports", FLAG_TEXT, ""),       KEY("grace", FLAG_DURATION, "10s"),
-    KEY("units", FLAG_TEXT, ""),       KEY("interval", FLAG_DURATION, "5s")};
+    KEY("ports", FLAG_TEXT, ""),       KEY("grace", FLAG_TIME, "10s"),
+    KEY("units", FLAG_TEXT, ""),       KEY("interval", FLAG_TIME, "5s")};
 
 const char *agent_settings_path(const char *service, const char *suffix,
                                 char ret[PATH_MAX])
@@ -223,8 +224,8 @@ static enum status check(const struct agent_settings *s, const char *file,
     }
     if (s->timeout_ms <= 0 || s->interval_ms <= 0) {
         return fault_set(reterr, ST_INVALID,
-                         "the setting '%s' must be a positive time with a "
-                         "unit, such as 30s",
+                         "the setting '%s' must be a time of at least 1ms, "
+                         "such as 30s",
                          s->timeout_ms <= 0 ? "timeout" : "interval");
     }
     enum status st = check_directory("directory", s->directory, reterr);
@@ -247,13 +248,64 @@ static const char *copy_text(struct agent_settings *s, const char *text)
     return arena_text(&s->arena, bytes_of(text));
 }
 
-static const char *copy_path(struct agent_settings *s, const char *text)
+static const char *copy_path(struct agent_settings *s, struct bytes path)
 {
-    struct bytes path = bytes_of(text);
     while (path.size > 0 && path.data[path.size - 1] == '/') {
         path.size--;
     }
     return arena_text(&s->arena, path);
+}
+
+static const char *copy_list(struct agent_settings *s, const char *list,
+                             const char *separator)
+{
+    scoped_buf text = {0};
+    size_t size;
+    for (const char *at;
+         (at = typed_list_next(&list, TYPED_LIST_SEPARATORS, &size)) != NULL;) {
+        buf_printf(&text, "%s%.*s", text.size > 0 ? separator : "", (int)size,
+                   at);
+    }
+    return arena_text(&s->arena, buf_bytes(&text));
+}
+
+/* Appends the parts of a value that lists several patterns. A value with the
+ * part "*", such as "*,v", is no list, because it would keep every file. */
+static void split_patterns(struct agent_settings *s, const char *list,
+                           const char *separators, struct buf *to)
+{
+    const size_t before = to->size, whole = strlen(list);
+    size_t size;
+    for (const char *at;
+         (at = typed_list_next(&list, separators, &size)) != NULL;) {
+        const char *part =
+            copy_path(s, (struct bytes){(const uint8_t *)at, size});
+        if (size == whole || strcmp(part, "*") == 0) {
+            buf_resize(to, before);
+            return;
+        }
+        buf_append(to, (struct bytes){(const uint8_t *)&part, sizeof part});
+    }
+}
+
+/* A file's name can contain a separator, so each value also counts as a whole.
+ * In an item of a sequence, a space separates nothing. */
+static void read_patterns(struct agent_settings *s,
+                          const struct flag_setting *keep)
+{
+    scoped_buf all = {0};
+    for (size_t i = 0; i < keep->count; i++) {
+        const char *whole = copy_path(s, bytes_of(keep->values[i]));
+        buf_append(&all, (struct bytes){(const uint8_t *)&whole, sizeof whole});
+        split_patterns(s, keep->values[i],
+                       keep->is_sequence ? "," : TYPED_LIST_SEPARATORS, &all);
+    }
+    s->keep_count = all.size / sizeof *s->keep;
+    s->keep =
+        (const char **)arena_new(&s->arena, s->keep_count + 1, sizeof *s->keep);
+    if (all.size > 0) {
+        memcpy((void *)s->keep, all.data, all.size);
+    }
 }
 
 /* Paths in a release are relative and canonical. A leading slash only anchors a
@@ -274,21 +326,48 @@ static bool can_match(const char *directory, const char *pattern)
     return !is_full || access(path_join(directory, text, inside), F_OK) == 0;
 }
 
-static const char *check_patterns(struct agent_settings *s)
+static void check_patterns(const struct agent_settings *s, struct buf *to)
 {
-    scoped_buf text = {0};
-    for (size_t i = 0; i < s->keep_count && text.size < REPORT_PLAN_SIZE / 4;
+    for (size_t i = 0; i < s->keep_count && to->size < REPORT_PLAN_SIZE / 4;
          i++) {
         if (!can_match(s->directory, s->keep[i])) {
-            buf_printf(&text, "the keep pattern '%.200s' cannot match, ",
+            buf_printf(to, "the keep pattern '%.200s' cannot match, ",
                        s->keep[i]);
         }
     }
     buf_puts(
-        &text,
-        text.size > 0
+        to,
+        to->size > 0
             ? "so give a path relative to the directory, without '.' or '..'"
             : "");
+    for (size_t i = 0; i < s->keep_count; i++) {
+        if (fnmatch("*{*,*}*", s->keep[i], 0) == 0) {
+            buf_printf(to,
+                       "%sthe braces in the keep pattern '%.200s' are not "
+                       "expanded, so give each pattern by itself",
+                       to->size > 0 ? "; " : "", s->keep[i]);
+            return;
+        }
+    }
+}
+
+/* Describes the settings that the agent accepts, but that cannot do what was
+ * meant. */
+static const char *find_mistakes(struct agent_settings *s,
+                                 const struct flags *f)
+{
+    static const char *const commands[] = {"check", "reload", "health"};
+    scoped_buf text = {0};
+    check_patterns(s, &text);
+    for (size_t i = 0; i < count_of(commands); i++) {
+        const struct flag_setting *command = flags_setting(f, commands[i]);
+        if (command->is_sequence && command->value[0] != '\0') {
+            buf_printf(&text,
+                       "%sthe setting '%s' is a YAML list, so write it as one "
+                       "shell command in quotes",
+                       text.size > 0 ? "; " : "", commands[i]);
+        }
+    }
     return arena_text(&s->arena, buf_bytes(&text));
 }
 
@@ -323,21 +402,17 @@ enum status agent_settings_read(const char *path, const char *service,
         st = fault_set(reterr, ST_INVALID,
                        "the setting 'install' must be 'files' or 'link'");
     }
-    const struct flag_setting *keep = flags_setting(&f, "keep");
-    ret->keep =
-        (const char **)arena_new(&ret->arena, keep->count + 1, sizeof(char *));
-    for (size_t i = 0; i < keep->count; i++) {
-        ret->keep[ret->keep_count++] = copy_path(ret, keep->values[i]);
-    }
-    ret->ports = copy_text(ret, flags_text(&f, "ports"));
-    ret->directory = copy_path(ret, flags_text(&f, "directory"));
-    ret->warning = check_patterns(ret);
+    read_patterns(ret, flags_setting(&f, "keep"));
+    ret->ports = copy_list(ret, flags_text(&f, "ports"), ",");
+    ret->directory = copy_path(ret, bytes_of(flags_text(&f, "directory")));
+    ret->warning = find_mistakes(ret, &f);
     ret->state = copy_path(
-        ret, flags_given(&f, "state") ? flags_text(&f, "state") : state);
+        ret,
+        bytes_of(flags_given(&f, "state") ? flags_text(&f, "state") : state));
     ret->check = copy_text(ret, flags_text(&f, "check"));
     ret->reload = copy_text(ret, flags_text(&f, "reload"));
     ret->health = copy_text(ret, flags_text(&f, "health"));
-    ret->units = copy_text(ret, flags_text(&f, "units"));
+    ret->units = copy_list(ret, flags_text(&f, "units"), " ");
     ret->machine = flags_given(&f, "machine")
                        ? copy_text(ret, flags_text(&f, "machine"))
                        : machine_own_name(&ret->arena);

@@ -17,7 +17,7 @@ struct agent_settings {
     const char *ports; /* separated by commas */
     const char **keep; /* patterns of files that no release changes */
     size_t keep_count;
-    const char *warning; /* names the patterns that cannot match, or is "" */
+    const char *warning; /* names the settings that cannot work, or is "" */
     int64_t timeout_ms;  /* time limit for each command */
     int64_t grace_ms;    /* how long `health` may fail after a reload */
     int64_t interval_ms; /* between health tests outside deployments */

@@ -50,7 +50,7 @@ const struct flag server_flags[] = {
          "size quota ('on'), or do not ('off'). The setting is saved for the "
          "whole cluster; 'auto' keeps the saved setting. In a new cluster, the "
          "setting is 'on' unless you use --auto-compaction-retention"),
-    USED(DURATION, "history-min-age", "0s", "",
+    USED(TIME, "history-min-age", "0s", "",
          "Prevent --history-budget from discarding revisions younger than this "
          "age, even if the store fills up as a result. The setting applies to "
          "the whole cluster"),
@@ -64,7 +64,7 @@ const struct flag server_flags[] = {
     USED(TEXT, "backup-dir", "", "",
          "<DIR> Save a backup of the store in this directory every "
          "--backup-interval, and check each backup for damage"),
-    USED(DURATION, "backup-interval", "1h", "",
+    USED(TIME, "backup-interval", "1h", "",
          "Wait this long between the automatic backups to --backup-dir"),
     USED(COUNT, "backup-keep", "24", "",
          "Keep this many of this member's newest backups in --backup-dir, and "
@@ -85,7 +85,7 @@ const struct flag server_flags[] = {
         "<DIR> Use the TLS certificates that 'keelfs init' or 'keelfs join' "
         "put in this directory, and renew them automatically. The member also "
         "listens for 'keelfs join' requests, on its peer port number plus one"),
-    USED(DURATION, "cert-lifetime", "2160h", "",
+    USED(TIME, "cert-lifetime", "2160h", "",
          "Set the validity period of the TLS certificates that this member "
          "issues to the cluster's machines"),
 #undef GROUP

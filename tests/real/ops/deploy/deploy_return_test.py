@@ -143,6 +143,26 @@ def agent_add_names_dropped_settings_and_useless_patterns(base):
         expect(add().endswith(": --interval '1m'\n"), "a dropped interval is not named")
 
 
+@test(limit=120)
+def a_list_of_patterns_keeps_the_same_files_in_every_form(base):
+    names = ["local.conf", "a.key", "my file", "file", "app.conf"]
+    forms = {"local.conf, *.key": names[:2], "local.conf *.key": names[:2], "[local.conf, '*.key']": names[:2],
+             "['local.conf,*.key']": names[:2], "'[k,l]ocal.conf'": names[:1], "[my file]": ["my file"], "'*,v'": []}
+    with Site(base) as s:
+        for name in names:
+            (s.source("one") / name).write_text("theirs")
+        s.launch(s.source("one"), "--skip-offline").ends(0)
+        for n, (form, kept) in enumerate(forms.items()):
+            home = pathlib.Path(base, "home%d" % n)
+            (home / "etc").mkdir(parents=True)
+            for name in names:
+                (home / "etc" / name).write_text("mine")
+            (home / "app.yaml").write_text(f"directory: {home}/etc\nstate: {home}/state\ninstall: files\nreport: false\n"
+                                           f"timeout: 30\nports: 22 443\nkeep: {form}\n")
+            s.keelfs("agent", "run", "app", "--once", "--config", str(home / "app.yaml"))
+            expect_equal([name for name in names if (home / "etc" / name).read_text() == "mine"], kept, form)
+
+
 @test(limit=60)
 def agent_add_sets_an_interval(base):
     with Site(base) as s:

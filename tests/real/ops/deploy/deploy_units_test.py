@@ -54,7 +54,7 @@ def a_release_that_ends_the_service_reaches_one_machine(base):
 def watching_starts_no_process_and_notices_an_empty_unit(base):
     with cluster(1, share=None) as (m,):
         m.put("/etc/systemd/system/script.service", SCRIPT)
-        m.say("systemctl daemon-reload; systemctl start script; " + ADD + "--units 'app script'")
+        m.say("systemctl daemon-reload; systemctl start script; " + ADD + "--units app,script")
         m.say(DEPLOY % "one")
 
         def is_idle():
