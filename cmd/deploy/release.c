@@ -137,13 +137,6 @@ bool release_is_key(const struct release_file *f)
     return is_key && S_ISREG(f->mode);
 }
 
-enum status release_require_files(const struct release *r, struct fault *reterr)
-{
-    return r->count < 2
-               ? fault_set(reterr, ST_INVALID, "the release has no files")
-               : ST_OK;
-}
-
 void release_sort(struct release *r)
 {
     if (r->count > 0) {
@@ -300,8 +293,8 @@ enum status release_unpack(struct bytes archive, struct release *ret,
                                : archive_failed(a, reterr);
     }
     (void)archive_read_free(a);
-    if (st == ST_OK) {
-        st = release_require_files(ret, reterr);
+    if (st == ST_OK && ret->count < 2) {
+        st = fault_set(reterr, ST_INVALID, "the release has no files");
     }
     return st == ST_OK ? release_finish(ret, reterr) : st;
 }

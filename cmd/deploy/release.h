@@ -60,9 +60,6 @@ enum status release_add(struct release *r, const struct release_file *file,
 /* Like release_add(), but copies the contents too. */
 enum status release_copy(struct release *r, const struct release_file *file,
                          struct fault *reterr) MUST_USE;
-/* Fails if the release has nothing but its top directory. */
-enum status release_require_files(const struct release *r,
-                                  struct fault *reterr) MUST_USE;
 void release_sort(struct release *r);
 /* Sorts the files by path. Fails if a path occurs twice, or if a file's parent
  * is not a directory of the release (invariant cmd-D5 in README.md). */

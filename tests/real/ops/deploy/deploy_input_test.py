@@ -61,6 +61,8 @@ def a_bad_source_or_flag_is_refused(base):
     with Site(base, arguments=("--max-value-bytes", str(2 << 20))) as s:
         s.start("a")
         os.mkdir(base + "/empty")
+        os.makedirs(base + "/hollow/conf.d/empty")
+        s.launch(s.base / "hollow").ends(1, "has no files")
         os.mkfifo(s.source("fifo") / "pipe")
         (s.source("large") / "data").write_bytes(bytes(2 << 20))
         with open(s.source("huge") / "data", "wb") as f:
@@ -162,7 +164,7 @@ def settings_that_others_could_change_are_refused(base):
             refused(text)
         for key, value, text in (("directory", "conf", "absolute path"), ("state", "%s/s" % a.directory, "inside the other"),
                                  ("state", "%s/s" % s.mount, "on a keelfs mount"), ("machine", "a/b", "not a valid name"),
-                                 ("chek", "true", "unknown setting"), ("timeout", 5, "with a unit")):
+                                 ("chek", "true", "unknown setting"), ("timeout", "5 minutes", "not a duration")):
             before = dict(a.settings)
             a.configure(**{key: value})
             refused(text)
