@@ -375,12 +375,16 @@ def a_unit_that_only_groups_others_is_refused(base):
 
 @test(limit=300, needs=NEEDS, soak="boots a machine")
 def the_dead_daemon_of_an_init_script_hands_over(base):
-    """The units are like those of systemd-sysv-generator. The second has no daemon."""
+    """The units are like those of systemd-sysv-generator. The second has no daemon, and the daemon of the third
+    ends between two looks at its unit."""
     unit = "[Service]\nType=forking\nGuessMainPID=no\nRemainAfterExit=yes\nExecStart=sh -c 'echo >>/run/%%N; %s'\n"
-    m = lone_machine(base, {"daemon": unit % "sleep 6 &", "setting": unit % ""})
-    say(m, "systemctl -q enable --now keelfs-leader@setting keelfs-leader@daemon")
+    m = lone_machine(base, {"daemon": unit % "sleep 6 &", "setting": unit % "",
+                            "brief": unit % "sleep 0.3 &"})
+    say(m, "systemctl -q enable --now keelfs-leader@setting keelfs-leader@daemon keelfs-leader@brief")
+    eventually(m, "%s get /leaders/brief.failed --prefix | grep -E 'has exited|has no process'" % KEELFS)
     eventually(m, "test $(wc -l </run/daemon) -ge 2", 25)
     say(m, "systemctl is-active setting && test $(wc -l </run/setting) = 1")
+    eventually(m, "%s get /leaders/setting.failed --prefix | grep 'has no process'" % KEELFS)
 
 
 if __name__ == "__main__":
