@@ -57,6 +57,10 @@ int mount_path_read_control(const struct mount_path *p, const char *name,
  * warning. They wait for the mount until `limit_ms` after this call. */
 void mount_path_check(const char *key, int limit_ms);
 void mount_path_warn(void);
+/* Call this before the key is changed. It ends the process if the key is a path
+ * on a mount, unless no such file exists and the store already has keys beside
+ * this one. Under the name etcdctl, it only warns. */
+void mount_path_check_write(const char *key);
 /* The limit for commands that must stay quick while a mount hangs. */
 #define MOUNT_PATH_BRIEF_MS 100
 

@@ -74,8 +74,9 @@ enum status bolt_open(struct bolt_file *ret, const struct bolt_source *source,
     }
     if (!has_first && !has_second) {
         return fault_set(reterr, ST_CORRUPT,
-                         "it is not a snapshot or a database, or its beginning "
-                         "is damaged; check the name, or use another copy");
+                         "it is not a snapshot or a database, judging by its "
+                         "first bytes; if it is compressed or encrypted, "
+                         "unpack it first, and otherwise check the name");
     }
     *ret =
         has_second && (!has_first || second.txn > first.txn) ? second : first;

@@ -14,7 +14,8 @@ tap.TESTS.clear()  # private_test's own
 
 
 def run(server, *words, status=0, cwd=None):
-    done = remote.run("--endpoints", server.endpoint, *map(str, words), cwd=cwd)
+    name = words[:1] if words[0] == "etcdctl" else ()
+    done = remote.run(*name, "--endpoints", server.endpoint, *map(str, words[len(name):]), cwd=cwd)
     expect_equal(done.returncode, status, "the exit status of %s: %s%s" % (words, done.stdout, done.stderr))
     return done
 
@@ -199,9 +200,9 @@ def diff_reads_only_the_values_that_it_prints(base):
 def a_name_with_history_is_a_key_and_one_without_is_reported(base):
     with served(base) as (server, (root, _)):
         shell("echo good >f; mkdir d; touch d/f", root)
-        run(server, "put", root + "/f", "key")
+        run(server, "etcdctl", "put", root + "/f", "key")
         good = calls.revision(root)
-        run(server, "del", root + "/f")
+        run(server, "etcdctl", "del", root + "/f")
         shell("echo bad >f", root)
         expect(" deleted %s/f\n" % root in run(server, "log", root + "/f").stdout, "the history of the key")
         run(server, "revert", root + "/f", "--to", good)

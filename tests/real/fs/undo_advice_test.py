@@ -357,7 +357,7 @@ def machines_have_names_and_a_key_does_not_excuse_a_foreign_path(base: str) -> N
     there.init()
     web.join(here, here.token("--mount-only"), "--mount-only")
     path = there.mount + "/f"
-    here.run("put", path, "1")
+    here.run("etcdctl", "put", path, "1")
     web.run("put", "/g", "1")
     tap.wait_until(lambda: re.search(" via web, .*\n.* via here, ", here.run("changes")), 20, "the machines' names")
     rig.need_program("etcdctl")

@@ -17,7 +17,9 @@ ZONE = datetime.timezone(datetime.timedelta(hours=5, minutes=30))
 
 
 def run(server, *words, status=0, cwd=None):
-    done = subprocess.run([rig.keelfs(), "--endpoints", server.endpoint, "--command-timeout=60s", *map(str, words)],
+    name = words[:1] if words[0] == "etcdctl" else ()
+    done = subprocess.run([rig.keelfs(), *name, "--endpoints", server.endpoint, "--command-timeout=60s",
+                           *map(str, words[len(name):])],
                           capture_output=True, text=True, cwd=cwd, env={**os.environ, **rig.SANITIZERS, "TZ": "IST-5:30"})
     expect_equal(done.returncode, status, "the exit status of %s: %s%s" % (words, done.stdout, done.stderr))
     return done
@@ -84,20 +86,26 @@ def a_path_that_is_taken_as_a_key_causes_a_warning_with_the_right_key(base):
         part = remote.Remote(base, server.endpoint, name="part", mount_options="prefix=/app/")
         part.start()
         try:
-            for words in (("put", root + "/app/f", "2"), ("get", part.root + "/f"), ("del", base + "/link"), ("get", "f")):
+            for words in (("etcdctl", "put", root + "/app/f", "2"), ("get", part.root + "/f"), ("get", base + "/link"), ("get", "f")):
                 # A slow mount is not waited for.
                 tap.wait_until(lambda: run(server, *words, cwd=part.root).stderr.endswith("the file's key is '/app/f'\n"),
                                30, "the warning of %s" % (words,))
-            expect_equal(calls.read(root + "/app/f"), b"1\n")
+            before = calls.revision(root)
+            for words in (("put", root + "/app/f", "2"), ("del", root + "/app/f"), ("del", root + "/app/", "--prefix"),
+                          ("put", root + "/new/f", "2"), ("put", part.root + "/f", "2")):
+                expect("but this command takes a key; the " in run(server, *words, status=128).stderr, words)
+            expect_equal((calls.revision(root), calls.read(root + "/app/f")), (before, b"1\n"))
+            expect("is taken as a key" in run(server, "put", root + "/app/g", "2").stderr, "beside a key of that kind")
             expect_equal(run(server, "get", "/app/f", cwd=root).stderr, "", "for a key")
             os.mkdir(part.root + "/sub")
             os.mkdir(base + "/bound")
             subprocess.run(["mount", "--bind", part.root + "/sub", base + "/bound"], check=True)
             part.process.send_signal(signal.SIGSTOP)
             try:
-                expect("'/f' unless the mount has a prefix" in run(server, "put", part.root + "/f", "3").stderr, "if it hangs")
+                expect("'/f' unless the mount has a prefix" in run(server, "put", part.root + "/f", "3", status=128).stderr,
+                       "if it hangs")
                 expect("key is '/sub/f' unless" in run(server, "get", base + "/bound/f").stderr, "through a bind mount")
-                both = subprocess.run([rig.keelfs(), "--endpoints", server.endpoint, "put", part.root + "/f", "4"],
+                both = subprocess.run([rig.keelfs(), "etcdctl", "--endpoints", server.endpoint, "put", part.root + "/f", "4"],
                                       stdout=subprocess.PIPE, stderr=subprocess.STDOUT, env={**os.environ, **rig.SANITIZERS})
                 expect(both.stdout.startswith(b"OK\nWarning: "), "the request waited for the mount: %r" % both.stdout)
                 expect("created" in run(server, "log", part.root + "/f").stdout, "the key's history")
@@ -112,9 +120,9 @@ def a_path_that_is_taken_as_a_key_causes_a_warning_with_the_right_key(base):
 def a_revert_of_a_stray_key_does_not_pass_for_one_of_the_file(base):
     with served(base) as (server, (root, _)):
         path = root + "/f"
-        run(server, "put", path, "stray")
+        run(server, "etcdctl", "put", path, "stray")
         for change in ("get", "del"):
-            run(server, change, path)
+            run(server, "etcdctl", change, path)
             shell("echo good >f", root)
             good = calls.revision(root)
             expect("nothing differs" in run(server, "revert", path, "--to", good).stdout, "while neither differs")

@@ -51,7 +51,7 @@ def users_text_stays_text_on_a_terminal(_):
 def a_key_that_looks_like_a_path_causes_a_warning(_):
     n1, = machines("n1")
     n1.init()
-    for words in (["put", n1.mount + "/f", "1"], ["get", n1.mount + "/f"], ["del", n1.mount + "/f"]):
+    for words in (["etcdctl", "put", n1.mount + "/f", "1"], ["get", n1.mount + "/f"], ["etcdctl", "del", n1.mount + "/f"]):
         expect(b"looks like a path on the mount" in on_terminal(n1, *words), "no warning from %s" % words)
         expect("key is '/f'" in n1.attempt(*words).stderr, "no warning in a pipe")
     for key, warns in (("./f", True), ("f", False), ("/f", False), (n1.mount + "2/f", False)):

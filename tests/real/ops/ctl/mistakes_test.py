@@ -245,7 +245,7 @@ OTHER_MISTAKES = {
     "watch /a --endpoints 127.0.0.1:PORT": "Fix: .*https://HOST:PORT", "lease grant ten": "number of seconds",
     "put /a 1 --lease 60": "no lease has this ID", "member change --remove n9": "the members are n1",
     "make-mirror --prefix /deploy/ 127.0.0.1:PORT": "Fix: .*--dest-cert",
-    "snapshot status text": "not a snapshot", "lock job 'echo hi'": "omit the quotes"}
+    "snapshot status text": "not a snapshot.*compressed", "lock job 'echo hi'": "omit the quotes"}
 
 
 @test(limit=120)
@@ -272,6 +272,9 @@ def every_command_warns_of_a_path_in_place_of_a_key(_):
         words = [*c.name.split(), *arguments_of(n1, c)]
         if re.search(r"^ +--prefix [A-Z]+ ", c.help, re.M):
             cells.append(([*words, "--prefix", path], warning))
+        elif c.name in ("put", "del"):  # the other commands store keys below `path`
+            cells.append(([n1.mount + "/new/f" if word.startswith("/") else word for word in words],
+                          "Error: .* looks like a path on the mount.*'/new/f'"))
         elif {"KEY", "[KEY", "PREFIX"} & set(c.synopsis):
             cells.append(([path if word.startswith("/") else word for word in words], warning))
     expect(len(cells) > 20, "too few commands take a key")
