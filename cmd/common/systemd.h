@@ -18,6 +18,7 @@
 #define UNIT_LEADING     "Leading"
 #define UNIT_PAUSING     "Pausing after a failure"
 #define UNIT_WORKING     "Working" /* a registration or a rendered file */
+#define UNIT_INCOMPLETE  UNIT_WORKING ", but leaves out " /* before keys */
 #define UNIT_UNHEALTHY   "its service is unhealthy" /* after UNIT_FAILING */
 #define UNIT_UNCHECKED                                                         \
     "its health check has not passed"                /* after UNIT_WAITING */

@@ -2,6 +2,7 @@
 
 #include <string.h>
 
+#include "lib/base/comma_list.h"
 #include "lib/base/json.h"
 #include "lib/base/json_writer.h"
 #include "lib/base/text.h"
@@ -46,6 +47,15 @@ static bool is_word(struct bytes text)
     return text.size > 0 && text.size <= WORD_SIZE_MAX;
 }
 
+/* Editors and shells leave blanks or a byte order mark around a value. */
+static struct bytes trim(struct bytes value)
+{
+    value = text_skip_bom(value);
+    value.data =
+        (const uint8_t *)comma_list_trim((const char *)value.data, &value.size);
+    return value;
+}
+
 bool template_has_field(const char *line)
 {
     for (size_t i = 0; i < count_of(fields); i++) {
@@ -59,7 +69,7 @@ bool template_has_field(const char *line)
 const char *template_put_line(struct buf *to, const char *line,
                               const struct template_entry *e)
 {
-    const struct bytes texts[] = {e->key, e->name, e->value};
+    const struct bytes texts[] = {e->key, e->name, trim(e->value)};
     const size_t size = to->size;
     while (*line != '\0') {
         size_t i = 0;

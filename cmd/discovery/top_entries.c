@@ -36,20 +36,23 @@ struct bytes top_directory_of(struct bytes key)
                           slash != NULL ? (size_t)(slash - key.data) + 1 : 0};
 }
 
+bool item_is_lock(const struct kv_item *item)
+{
+    char end[24];
+    const size_t size =
+        (size_t)snprintf(end, sizeof end, "/%" PRIx64, item->lease);
+    return item->lease != 0 && item->key.size >= size &&
+           bytes_equal(bytes_after(item->key, item->key.size - size),
+                       bytes_of(end));
+}
+
 /* A registration of 0.11.0 has no mode, so its author tells it from an
- * application's key. The key of a lock or an election ends in its lease. */
+ * application's key. */
 static bool is_registration(const struct kv_item *item)
 {
-    char lease[24];
-    const size_t size =
-        (size_t)snprintf(lease, sizeof lease, "/%" PRIx64, item->lease);
-    const bool is_lock =
-        item->key.size >= size &&
-        bytes_equal(bytes_after(item->key, item->key.size - size),
-                    bytes_of(lease));
     const struct bytes program =
         kv_author_field(item->author, KV_AUTHOR_PROGRAM);
-    return item->lease != 0 && !is_lock &&
+    return item->lease != 0 && !item_is_lock(item) &&
            (item_has_mode(item) || bytes_equal(program, bytes_of("keelfs")));
 }
 

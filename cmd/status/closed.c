@@ -1,7 +1,6 @@
 /* The command `closed`: lists the entries that mounts close because they have
  * no stored mode, and holds an upgrade back that would close some. */
 
-#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -44,17 +43,6 @@ static bool is_of_deployments(struct bytes key)
     return bytes_starts_with(key, bytes_of("/deploy/"));
 }
 
-/* The key of a lock or an election ends in its lease. */
-static bool is_lock(const struct kv_item *item)
-{
-    char end[24];
-    const size_t size =
-        (size_t)snprintf(end, sizeof end, "/%" PRIx64, item->lease);
-    return item->lease != 0 && item->key.size >= size &&
-           bytes_equal(bytes_after(item->key, item->key.size - size),
-                       bytes_of(end));
-}
-
 static enum status has_only_locks(struct survey *s, struct bytes directory,
                                   bool *ret, struct fault *reterr)
 {
@@ -75,7 +63,7 @@ static enum status has_only_locks(struct survey *s, struct bytes directory,
             return st;
         }
         for (size_t i = 0; i < r.count; i++) {
-            *ret = *ret && is_lock(&r.items[i]);
+            *ret = *ret && item_is_lock(&r.items[i]);
         }
         more = *ret && r.more && r.count > 0;
         if (more) {
@@ -90,7 +78,7 @@ static enum status has_only_locks(struct survey *s, struct bytes directory,
 static enum status is_own_entry(struct survey *s, const struct kv_item *item,
                                 bool *ret, struct fault *reterr)
 {
-    *ret = is_of_deployments(item->key) || (!item->group && is_lock(item));
+    *ret = is_of_deployments(item->key) || (!item->group && item_is_lock(item));
     return !*ret && item->group ? has_only_locks(s, item->key, ret, reterr)
                                 : ST_OK;
 }

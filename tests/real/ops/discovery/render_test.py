@@ -139,14 +139,30 @@ def a_symbolic_link_is_skipped(base):
         expect_equal(read(base + "/list"), b"server a 1\n")
 
 
+@test(limit=120)
+def blanks_around_a_value_are_ignored_and_the_status_names_a_skipped_key(base):
+    with site_of(base) as site, socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
+        manager.bind(base + "/notify")
+        manager.settimeout(40 * tap.SLOW)
+        for name, value in {"a": "1:80 \n", "b": "\t2:80\r\n\r\n", "c": "\ufeff3:80", "d": "4: 80"}.items():
+            site.run("put", "/web/" + name, value)
+        with mock.patch.dict(os.environ, NOTIFY_SOCKET=base + "/notify"):
+            site.render("--each", LINE)
+        site.lists("server a 1:80", "server b 2:80", "server c 3:80")
+        tap.wait_until(lambda: manager.recv(999) == b"STATUS=Working, but leaves out 1 key, /web/d", 40, "the skipped key")
+        site.run("del", "/web/d")
+        tap.wait_until(lambda: manager.recv(999) == b"STATUS=Working", 40, "the end of the warning")
+
+
 @test(needs=("jq",))
 def the_script_for_haproxy_leaves_out_mistyped_addresses(_):
     script = pathlib.Path(__file__).resolve().parents[4] / "examples/haproxy/web.sh"
     good = ["10.0.0.255:65535", "[::1]:80", "[fd00::A:1]:80", "[1:2:3:4:5:6:7:8]:1"]
     bad = ["10.0.0.9:80800", "10.0.0.256:80", "10.0.0.09:80", "10.0.9:80", "10.0.0.9:0", "10.0.0.9", "10.0.0.9:80\nx", "",
            "[:::1]:80", "[1::2::3]:80", "[1:2]:80", "[12345::]:80", "[]:80", "[:]:80", "::1:80"]
-    keys = json.dumps([{"name": "a", "value": value} for value in bad + good + bad])
-    expect_equal(re.findall(r"server a (.*) check", subprocess.check_output([script], input=keys, text=True)), good)
+    keys = json.dumps([{"name": "a", "value": value} for value in bad + good + bad + [" 10.0.0.8:80 \n"]])
+    expect_equal(re.findall(r"server a (.*) check", subprocess.check_output([script], input=keys, text=True)),
+                 good + ["10.0.0.8:80"])
 
 
 if __name__ == "__main__":

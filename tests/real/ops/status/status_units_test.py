@@ -72,6 +72,7 @@ TABLE = [
     ("agent@foreign", {**RETRYING, "Environment": "ETCDCTL_ENDPOINTS=other"}, None, "failing", None),
     ("leader@queued", {"StatusText": "Waiting for the lock"}, None, "standby", None),
     ("leader@handover", {**RETRYING, "Result": "success"}, None, "starting", None),
+    ("render@partial", {"StatusText": "Working, but leaves out 1 key, /web/d"}, None, "running", "render_skips_keys"),
     ("register@unused", INACTIVE, INACTIVE, "stopped", None),
     ("register@forgotten", INACTIVE, {}, "stopped", None),
     ("register@misspelled", INACTIVE, {**INACTIVE, "LoadState": "not-found"}, "stopped", None),
