@@ -256,11 +256,22 @@ static const char *copy_path(struct agent_settings *s, struct bytes path)
     return arena_text(&s->arena, path);
 }
 
+/* A list that was pasted from a web page may have no-break spaces. */
+static const char *with_plain_spaces(struct agent_settings *s, const char *list)
+{
+    char *copy = arena_text(&s->arena, bytes_of(list));
+    for (char *at = copy; (at = strstr(at, "\u00a0")) != NULL;) {
+        at[0] = at[1] = ' ';
+    }
+    return copy;
+}
+
 static const char *copy_list(struct agent_settings *s, const char *list,
                              const char *separator)
 {
     scoped_buf text = {0};
     size_t size;
+    list = with_plain_spaces(s, list);
     for (const char *at;
          (at = typed_list_next(&list, TYPED_LIST_SEPARATORS, &size)) != NULL;) {
         buf_printf(&text, "%s%.*s", text.size > 0 ? separator : "", (int)size,
@@ -297,7 +308,7 @@ static void read_patterns(struct agent_settings *s,
     for (size_t i = 0; i < keep->count; i++) {
         const char *whole = copy_path(s, bytes_of(keep->values[i]));
         buf_append(&all, (struct bytes){(const uint8_t *)&whole, sizeof whole});
-        split_patterns(s, keep->values[i],
+        split_patterns(s, with_plain_spaces(s, keep->values[i]),
                        keep->is_sequence ? "," : TYPED_LIST_SEPARATORS, &all);
     }
     s->keep_count = all.size / sizeof *s->keep;
