@@ -86,7 +86,8 @@ def a_path_that_is_taken_as_a_key_causes_a_warning_with_the_right_key(base):
         part = remote.Remote(base, server.endpoint, name="part", mount_options="prefix=/app/")
         part.start()
         try:
-            for words in (("etcdctl", "put", root + "/app/f", "2"), ("get", part.root + "/f"), ("get", base + "/link"), ("get", "f")):
+            for words in (("etcdctl", "put", root + "/app/f", "2"), ("get", part.root + "/f"),
+                          ("get", base + "/link"), ("get", "f")):
                 # A slow mount is not waited for.
                 tap.wait_until(lambda: run(server, *words, cwd=part.root).stderr.endswith("the file's key is '/app/f'\n"),
                                30, "the warning of %s" % (words,))
