@@ -38,6 +38,17 @@ static bool add_parts(const struct unit *unit, struct buf *to)
     return to->size > size;
 }
 
+/* Generators enable the parts of a group whether or not it is disabled. */
+static void inherit_disabling(const struct units *groups, struct unit *part)
+{
+    for (size_t i = 0; i < groups->count; i++) {
+        const struct unit *group = &groups->all[i];
+        part->is_disabled |= group->is_disabled && unit_is_inactive(group) &&
+                             !part->is_enabled &&
+                             unit_list_has(&group->consists_of, part->id);
+    }
+}
+
 bool daemons_read(struct arena *arena, const char *names, struct units *ret)
 {
     scoped_buf given = {0}, real = {0};
@@ -53,7 +64,21 @@ bool daemons_read(struct arena *arena, const char *names, struct units *ret)
             daemons_add(&real, &ret->all[i]);
         }
     }
-    return !has_group || units_read(arena, &real, ret);
+    const struct units groups = *ret;
+    if (has_group && !units_read(arena, &real, ret)) {
+        return false;
+    }
+    const size_t count = ret->count;
+    ret->count = 0;
+    for (size_t i = 0; i < count; i++) { /* a pattern may repeat a unit */
+        if (units_find(ret, ret->all[i].id) == NULL) {
+            ret->all[ret->count++] = ret->all[i];
+        }
+    }
+    for (size_t i = 0; has_group && i < ret->count; i++) {
+        inherit_disabling(&groups, &ret->all[i]);
+    }
+    return true;
 }
 
 /* A service can be elected under any of its names. */

@@ -7,9 +7,9 @@
 /* Splits a text at spaces, and appends each word with a NUL. */
 void names_split(const char *text, struct buf *to);
 
-/* Reads the units with these names, which are separated by spaces. A unit that
- * only groups others is replaced by those. Returns false if systemd does not
- * respond. */
+/* Reads the units with these names or patterns, which are separated by spaces.
+ * A unit that only groups others is replaced by those. Returns false if systemd
+ * does not respond. */
 bool daemons_read(struct arena *arena, const char *names, struct units *ret);
 /* Appends the unit's name and a NUL. */
 void daemons_add(struct buf *list, const struct unit *unit);

@@ -151,6 +151,7 @@ static const struct property {
     {"ReloadResult", FIELD(reload_has_failed), AS_FLAG, {"!(success|)"}},
     {"UnitFileState", FIELD(is_enabled), AS_FLAG, {"enabled"}},
     {"UnitFileState", FIELD(is_static), AS_FLAG, {"static"}},
+    {"UnitFileState", FIELD(is_disabled), AS_FLAG, {"disabled", "masked*"}},
     {"RemainAfterExit", FIELD(remains_after_exit), AS_FLAG, {"yes"}},
     {"Restart", FIELD(restarts_always), AS_FLAG, {"always"}},
     {"Accept", FIELD(accepts), AS_FLAG, {"yes"}},

@@ -80,6 +80,7 @@ struct unit {
     enum unit_sub sub;
     enum unit_type type;
     bool has_job, has_succeeded, reload_has_failed, is_enabled, is_static;
+    bool is_disabled; /* or masked; a static unit is neither */
     bool remains_after_exit, restarts_always, accepts, has_random_delay;
     bool cannot_reload, can_stop, refuses_manual_stop, stop_has_no_timeout;
     bool has_reload_command; /* that does something */

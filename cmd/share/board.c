@@ -15,7 +15,9 @@
 #include "lib/pki/records.h"
 
 #define VALUE_SIZE 1024
+#define LANE_SIZE  24
 #define PACKAGED   "packaged"
+#define LANE       "lane"
 /* All attributes of a directory have 64 KiB, and the verdict must always fit.
  */
 #define RECORDS_MAX  100
@@ -61,10 +63,18 @@ static const char *rest_of(const struct board *b, const char *name,
                : NULL;
 }
 
-/* Returns 0 for another attribute. */
-static uint64_t serial_of(const struct board *b, const char *name)
+static const char *lane_name(unsigned lane, char ret[LANE_SIZE])
 {
-    const char *digits = rest_of(b, name, "");
+    (void)snprintf(ret, LANE_SIZE, LANE "%u.", lane);
+    return lane != 0 ? ret : "";
+}
+
+/* Returns 0 for another attribute. */
+static uint64_t serial_of(const struct board *b, unsigned lane,
+                          const char *name)
+{
+    char kind[LANE_SIZE];
+    const char *digits = rest_of(b, name, lane_name(lane, kind));
     uint64_t serial;
     return digits != NULL && digits[0] != '0' &&
                    text_number(bytes_of(digits), 10, INT64_MAX, &serial)
@@ -72,15 +82,19 @@ static uint64_t serial_of(const struct board *b, const char *name)
                : 0;
 }
 
-static const char *verdict_attribute(const struct board *b, uint64_t serial,
+static const char *verdict_attribute(const struct board *b,
+                                     const struct verdict *v,
                                      char ret[XATTR_NAME_MAX])
 {
-    (void)snprintf(ret, XATTR_NAME_MAX, "%s%" PRIu64, b->prefix, serial);
+    char kind[LANE_SIZE];
+    (void)snprintf(ret, XATTR_NAME_MAX, "%s%s%" PRIu64, b->prefix,
+                   lane_name(v->lane, kind), v->serial);
     return ret;
 }
 
-/* Finds the highest serial number. */
-static int list(const struct board *b, int fd, struct buf *names, uint64_t *ret)
+/* Finds the lane's highest serial number. */
+static int list(const struct board *b, int fd, unsigned lane, struct buf *names,
+                uint64_t *ret)
 {
     const ssize_t size = flistxattr(
         fd, (char *)buf_reserve(names, XATTR_LIST_MAX), XATTR_LIST_MAX);
@@ -90,7 +104,8 @@ static int list(const struct board *b, int fd, struct buf *names, uint64_t *ret)
     }
     (void)buf_extend(names, (size_t)size);
     registry_each (name, names) {
-        *ret = serial_of(b, name) > *ret ? serial_of(b, name) : *ret;
+        const uint64_t serial = serial_of(b, lane, name);
+        *ret = serial > *ret ? serial : *ret;
     }
     return 0;
 }
@@ -189,21 +204,20 @@ static int read_records(const struct board *old, int fd,
 }
 
 /* A machine stores its record before it gives up its claim, so the names are
- * listed after the value is read. That of the known serial is tried first. */
+ * listed after the value is read. That of the serial in *ret is tried first. */
 static int read_verdict(const struct board *b, int fd, struct buf *names,
                         struct verdict *ret)
 {
     enum { ATTEMPTS_MAX = 10 };
     char name[XATTR_NAME_MAX], value[VALUE_SIZE] = "";
-    ret->serial = b->verdict.serial;
     for (int i = 0; i < ATTEMPTS_MAX; i++) {
         const uint64_t tried = ret->serial;
         int error =
-            tried != 0 ? get(fd, verdict_attribute(b, tried, name), value) : 0;
+            tried != 0 ? get(fd, verdict_attribute(b, ret, name), value) : 0;
         const bool is_read = error == 0;
         buf_clear(names);
         error = error == 0 || error == ENODATA
-                    ? list(b, fd, names, &ret->serial)
+                    ? list(b, fd, ret->lane, names, &ret->serial)
                     : error;
         if (error != 0 || ret->serial == 0 ||
             (is_read && ret->serial == tried)) {
@@ -220,16 +234,24 @@ static int read_once(struct board *b, int fd)
     scoped_buf names = {0};
     struct board now = {.directory = b->directory,
                         .machine = b->machine,
-                        .cluster = b->cluster};
+                        .cluster = b->cluster,
+                        .verdict.serial = fd >= 0 ? b->verdict.serial : 0};
     memcpy(now.prefix, b->prefix, sizeof now.prefix);
     int error = fd >= 0 ? read_verdict(b, fd, &names, &now.verdict) : 0;
     if (fd >= 0 && error == 0 && now.verdict.serial == 0) {
         /* No attribute has this name, so nothing is written. */
-        now.is_unsupported = fsetxattr(fd, verdict_attribute(b, 0, name), "", 0,
-                                       XATTR_REPLACE) != 0 &&
-                             errno == EOPNOTSUPP;
+        now.is_unsupported =
+            fsetxattr(fd, verdict_attribute(b, &now.verdict, name), "", 0,
+                      XATTR_REPLACE) != 0 &&
+            errno == EOPNOTSUPP;
     }
     error = error == 0 ? read_records(b, fd, &names, &now) : error;
+    const unsigned lane = verdict_lane(b->machine, now.others_count);
+    now.turn = now.verdict;
+    if (error == 0 && lane != 0) {
+        now.turn = (struct verdict){.lane = lane, .serial = b->turn.serial};
+        error = read_verdict(b, fd, &names, &now.turn);
+    }
     board_fini(error == 0 ? b : &now);
     *b = error == 0 ? now : *b;
     return error;
@@ -315,8 +337,8 @@ static int put(const struct board *b, struct place home,
     char name[XATTR_NAME_MAX];
     scoped_buf value = {0};
     verdict_format(v, &value);
-    return fsetxattr(home.directory, verdict_attribute(b, v->serial, name),
-                     value.data, value.size, flags) == 0
+    return fsetxattr(home.directory, verdict_attribute(b, v, name), value.data,
+                     value.size, flags) == 0
                ? 0
                : errno;
 }
@@ -330,11 +352,12 @@ int board_claim(struct board *b, const struct verdict *v)
     scoped_place home = open_home(b);
     int error = put(b, home, v, XATTR_CREATE);
     if (error != 0 ||
-        (error = list(b, home.directory, &names, &highest)) != 0) {
+        (error = list(b, home.directory, v->lane, &names, &highest)) != 0) {
         return error;
     }
     registry_each (name, &names) {
-        if (serial_of(b, name) != 0 && serial_of(b, name) < highest) {
+        const uint64_t serial = serial_of(b, v->lane, name);
+        if (serial != 0 && serial < highest) {
             (void)fremovexattr(home.directory,
                                name); /* or the next claim does */
         }

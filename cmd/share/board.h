@@ -18,6 +18,7 @@ struct board {
 
     /* The results of board_read(). */
     struct verdict verdict;
+    struct verdict turn; /* the record of this machine's lane */
     struct machine_record *others;
     size_t others_count;
     struct buf names;    /* of the records, in that order, each with a NUL */

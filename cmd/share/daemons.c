@@ -1,5 +1,6 @@
 #include "cmd/share/daemons.h"
 
+#include "lib/base/text.h"
 #include "lib/pki/fields.h"
 
 /* The unit of an init script stays active when its last process has ended. */
@@ -33,8 +34,32 @@ enum daemon_state daemon_state_of(const struct unit *unit,
     return own == UNIT_RUNNING ? DAEMON_RUNNING : DAEMON_OFF;
 }
 
-void daemon_record_end(const struct unit *before, const struct unit *unit,
-                       struct buf *state)
+static const char *by_hand_field(const struct unit *unit, struct buf *ret)
+{
+    buf_printf(ret, "by-hand/%s", unit->id);
+    return buf_text(ret);
+}
+
+bool daemon_gets_started(const struct unit *unit, const struct buf *state)
+{
+    scoped_buf field = {0};
+    const bool is_wanted =
+        !unit->is_disabled ||
+        fields_has(state, by_hand_field(unit, &field), "yes");
+    return is_wanted && daemon_state_of(unit, state) == DAEMON_DOWN &&
+           !daemon_is_elected("", unit);
+}
+
+void daemon_forget_end(const struct unit *unit, struct buf *state)
+{
+    scoped_buf field = {0};
+    if (fields_has(state, by_hand_field(unit, &field), "yes")) {
+        fields_set(state, buf_text(&field), "");
+    }
+}
+
+static void record_clean_end(const struct unit *before, const struct unit *unit,
+                             struct buf *state)
 {
     if (unit->type == UNIT_TYPE_ONESHOT || unit->has_job) {
         return;
@@ -57,6 +82,37 @@ void daemon_record_end(const struct unit *before, const struct unit *unit,
     }
 }
 
+void daemon_record_end(const struct unit *before, const struct unit *unit,
+                       struct buf *state)
+{
+    scoped_buf field = {0};
+    record_clean_end(before, unit, state);
+    if (before->is_disabled && daemon_state_of(unit, state) == DAEMON_DOWN) {
+        fields_set(state, by_hand_field(unit, &field), "yes");
+    }
+}
+
+/* systemd shows any instance of a template that exists as loaded. */
+bool daemons_have_template(const char *units)
+{
+    scoped_arena arena = {0};
+    scoped_buf names = {0};
+    bool has = false;
+    names_split(units, &names);
+    registry_each (name, &names) {
+        scoped_buf instance = {0};
+        const char *at = strchr(name, '@');
+        if (!has && at != NULL && strpbrk(at, "*?[") != NULL) {
+            buf_printf(&instance, "%.*s@keelfs.service", (int)(at - name),
+                       name);
+            const struct unit *unit =
+                unit_read_one(&arena, buf_text(&instance));
+            has = unit == NULL || unit->load != LOAD_NOT_FOUND;
+        }
+    }
+    return has;
+}
+
 bool daemons_are_installed(const char *units)
 {
     scoped_arena arena = {0};
@@ -65,5 +121,5 @@ bool daemons_are_installed(const char *units)
     for (size_t i = 0; i < daemons.count; i++) {
         has_one |= daemons.all[i].load != LOAD_NOT_FOUND;
     }
-    return has_one;
+    return has_one || daemons_have_template(units);
 }

@@ -22,6 +22,16 @@ enum daemon_state daemon_state_of(const struct unit *unit,
 void daemon_record_end(const struct unit *before, const struct unit *unit,
                        struct buf *state);
 
+/* Whether a change starts the unit. Only its election starts an elected one. A
+ * disabled one returns only if it ran, although disabled, until a change ended
+ * it. */
+bool daemon_gets_started(const struct unit *unit, const struct buf *state);
+/* Forgets that exception once the unit runs again, or was stopped. */
+void daemon_forget_end(const struct unit *unit, struct buf *state);
+
+/* Whether the template of a pattern among these units exists. It need have no
+ * instance. */
+bool daemons_have_template(const char *units);
 /* Whether one of these units exists, or systemd does not respond. */
 bool daemons_are_installed(const char *units);
 

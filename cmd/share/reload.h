@@ -24,6 +24,9 @@ struct reload {
     int64_t blamed_ns;
 };
 
+/* Whether every change restarts the daemons: by a setting, or because they have
+ * turned out not to survive a reload. */
+bool reload_restarts(const struct reload *r);
 /* Sets the facts about the service. Returns false if systemd does not respond.
  */
 bool reload_survey(const struct reload *r, struct facts *ret);

@@ -20,8 +20,7 @@ static bool choose_running(const struct units *daemons, const struct buf *state,
         const struct unit *unit = &daemons->all[i];
         const bool is_active =
             unit->active == SYSTEMD_ACTIVE || unit->active == SYSTEMD_RELOADING;
-        const bool gets_started = daemon_state_of(unit, state) == DAEMON_DOWN &&
-                                  !daemon_is_elected("", unit);
+        const bool gets_started = daemon_gets_started(unit, state);
         if (is_active && !gets_started) {
             daemons_add(ret, unit);
         }

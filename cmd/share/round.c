@@ -122,12 +122,12 @@ static enum outcome load(struct round *r)
 {
     struct share_world *w = r->world;
     struct load_request request = {.grace_ns = r->plan->grace_ns,
-                                   .restarts = r->plan->installs &&
-                                               r->ledger->needs_restart,
+                                   .restarts = r->plan->restarts,
                                    .may_abandon = !r->plan->installs};
     if (!w->check(w)) {
         return OUTCOME_CHECK_FAILED;
     }
+    w->memory.has_tried_environment = r->plan->changes_environment;
     const enum outcome outcome = w->load(w, request);
     request.restarts = true;
     return outcome_is_bad(outcome) && w->memory.forced == ORDER_RESET
@@ -152,6 +152,9 @@ static bool has_changed_meanwhile(const struct round *r)
 static void give_verdict(struct round *r, struct share_version version)
 {
     struct verdict *v = &r->last;
+    if (r->plan->takes_turn) {
+        return;
+    }
     v->is_confirmed = r->outcome == OUTCOME_GOOD && r->published.count == 0 &&
                       r->plan->judged == FILES_GOOD;
     v->outcome = r->outcome;
@@ -170,6 +173,7 @@ static void note_loaded(struct round *r)
     r->ledger->needs_reload = false;
     r->ledger->own_failure = (struct failure){0};
     r->world->memory.editing_ns = 0;
+    r->world->memory.has_tried_environment = false;
 }
 
 /* After a take-back, gives the service its earlier files again, and returns how
@@ -178,6 +182,7 @@ static void note_loaded(struct round *r)
 static enum outcome load_earlier_files(struct round *r)
 {
     struct share_world *w = r->world;
+    struct load_request request = {.restarts = r->plan->changes_environment};
     ledger_each(p, r->ledger)
     {
         p->tried = p->local;
@@ -186,10 +191,11 @@ static enum outcome load_earlier_files(struct round *r)
         return OUTCOME_CHECK_FAILED;
     }
     if (r->plan->has_edits) {
-        return w->load(w, (struct load_request){.grace_ns = r->plan->grace_ns});
+        request.grace_ns = r->plan->grace_ns;
+        return w->load(w, request);
     }
     if (r->outcome != OUTCOME_CHECK_FAILED || r->was_unsure) {
-        (void)w->load(w, (struct load_request){0});
+        (void)w->load(w, request);
     }
     return OUTCOME_NONE;
 }
@@ -380,20 +386,22 @@ static enum round_result work(struct share_world *w)
     struct round r = {.world = w,
                       .ledger = &w->ledger,
                       .plan = &w->decision,
-                      .last = w->facts.verdict};
+                      .last = w->decision.takes_turn ? w->facts.turn
+                                                     : w->facts.verdict};
+    const bool claims = r.plan->claims || r.plan->takes_turn;
     if (r.last.cluster != w->facts.cluster) {
-        r.last = (struct verdict){.serial = r.last.serial,
+        r.last = (struct verdict){.lane = r.last.lane,
+                                  .serial = r.last.serial,
                                   .cluster = w->facts.cluster};
     }
     r.last.serial++;
     memcpy(r.last.holder, w->facts.machine, sizeof r.last.holder);
     r.last.tries_edit = r.plan->has_edits;
-    const enum claim_result claim =
-        r.plan->claims ? w->claim(w, &r.last) : CLAIM_WON;
+    const enum claim_result claim = claims ? w->claim(w, &r.last) : CLAIM_WON;
     if (claim != CLAIM_WON) {
         return claim == CLAIM_REFUSED ? ROUND_WORKED : ROUND_FAILED;
     }
-    if (r.plan->claims) {
+    if (claims && r.last.lane == 0) {
         w->ledger.verdict_serial = r.last.serial;
     }
     const bool is_done = carry_out(&r);
@@ -402,7 +410,7 @@ static enum round_result work(struct share_world *w)
     } else if (r.outcome != OUTCOME_TRYING) {
         w->memory.forced = ORDER_NONE;
     }
-    if (r.plan->claims) {
+    if (claims) {
         tell_failures(&r);
         r.last.holder[0] = '\0';
         w->release(w, &r.last);
@@ -447,12 +455,23 @@ static bool read_all(struct share_world *w)
     return false;
 }
 
+/* Such a claim is from before a crash. */
+static void release_old_claim(struct share_world *w, struct verdict last)
+{
+    if (strcmp(last.holder, w->facts.machine) == 0 &&
+        last.cluster == w->facts.cluster) {
+        last.holder[0] = '\0';
+        w->release(w, &last);
+    }
+}
+
 enum round_result round_run(struct share_world *w)
 {
     const struct decision *d = &w->decision;
     if (!read_all(w)) {
         /* An outage is nobody's silence. */
-        w->memory.heard_ns = w->memory.version_ns = w->memory.editing_ns = 0;
+        w->memory.verdict.at_ns = w->memory.turn.at_ns = 0;
+        w->memory.version_ns = w->memory.editing_ns = w->memory.queued_ns = 0;
         return ROUND_FAILED;
     }
     ledger_prune(&w->ledger); /* only now are all versions known */
@@ -466,11 +485,9 @@ enum round_result round_run(struct share_world *w)
     if (d->state == SHARE_DUE) {
         return work(w);
     }
-    struct verdict last = w->facts.verdict;
-    if (strcmp(last.holder, w->facts.machine) == 0 &&
-        last.cluster == w->facts.cluster) { /* it is from before a crash */
-        last.holder[0] = '\0';
-        w->release(w, &last);
+    release_old_claim(w, w->facts.verdict);
+    if (w->facts.turn.lane != 0) {
+        release_old_claim(w, w->facts.turn);
     }
     return ROUND_DECIDED;
 }

@@ -1,7 +1,10 @@
 #include "cmd/share/rules.h"
 
+#include <fnmatch.h>
+
 #include "cmd/share/path_rules.h"
 #include "lib/base/must.h"
+#include "lib/base/text.h"
 
 #define GRACE_NS          (5 * SECOND_NS) /* for files that nobody has tried */
 #define FOLLOWER_GRACE_NS (1500 * MS_NS)
@@ -10,6 +13,7 @@
 #define YIELD_NS          (6 * SECOND_NS)  /* to the machine of a bad verdict */
 #define ALONE_NS          (12 * SECOND_NS) /* if nobody gives a verdict */
 #define RESTLESS_NS       (60 * SECOND_NS)
+#define STAGGER           20 /* times the jitter, for a restart without a turn */
 #define POLL_NS           (2 * SECOND_NS) /* for what raises no event */
 
 /* One call of rules_decide(). */
@@ -311,30 +315,37 @@ static enum shared_files judge(const struct deliberation *d)
     return v->outcome == OUTCOME_GOOD ? FILES_GOOD : FILES_BAD;
 }
 
+static void hear(struct hearing *h, const struct verdict *v, int64_t now_ns)
+{
+    if (h->at_ns == 0 || v->serial != h->serial || v->beats != h->beats) {
+        *h = (struct hearing){now_ns, v->serial, v->beats};
+    }
+}
+
 static void hear_verdict(struct deliberation *d)
 {
     struct memory *m = d->memory;
-    const struct verdict *v = &d->facts->verdict;
     d->made.version = ledger_version(d->ledger);
     d->made.may_be_standby = may_be_standby(d);
     d->made.judged = judge(d);
-    if (m->heard_ns == 0 || v->serial != m->heard_serial ||
-        v->beats != m->heard_beats) {
-        m->heard_ns = d->facts->now_ns;
-        m->heard_serial = v->serial;
-        m->heard_beats = v->beats;
-    }
+    hear(&m->verdict, &d->facts->verdict, d->facts->now_ns);
+    hear(&m->turn, &d->facts->turn, d->facts->now_ns);
     if (m->version_ns == 0 || version_hash(d->made.version) != m->version) {
         m->version_ns = d->facts->now_ns;
         m->version = version_hash(d->made.version);
     }
 }
 
+static bool is_held(struct deliberation *d, const struct verdict *v,
+                    const struct hearing *h)
+{
+    return v->holder[0] != '\0' && strcmp(v->holder, d->facts->machine) != 0 &&
+           !has_come(d, h->at_ns + DEAD_NS);
+}
+
 static bool is_claimed_elsewhere(struct deliberation *d)
 {
-    const char *holder = d->facts->verdict.holder;
-    return holder[0] != '\0' && strcmp(holder, d->facts->machine) != 0 &&
-           !has_come(d, d->memory->heard_ns + DEAD_NS);
+    return is_held(d, &d->facts->verdict, &d->memory->verdict);
 }
 
 static bool has_last_verdict(const struct facts *f)
@@ -541,6 +552,65 @@ static void choose_trial(struct deliberation *d)
     }
 }
 
+/* --- restarts --- */
+
+/* A daemon gets the variables in such a file only when it starts. */
+static bool changes_environment(const struct deliberation *d)
+{
+    bool does = d->memory->has_tried_environment;
+    ledger_each(p, d->ledger)
+    {
+        const bool is_incoming =
+            p->state == PATH_INCOMING || p->state == PATH_MERGED;
+        const bool is_unloaded =
+            p->state != PATH_BUSY && !entry_equal(&p->local, &p->loaded);
+        if (is_unloaded || (is_incoming && d->made.installs)) {
+            scoped_buf path = {0};
+            ledger_put_path(d->ledger, p->key, false, &path);
+            does |= fnmatch("/etc/@(default|sysconfig)/*", buf_text(&path),
+                            FNM_EXTMATCH) == 0;
+        }
+    }
+    return does;
+}
+
+/* A machine that must not write cannot take a turn. It lets those go first that
+ * can, and then waits for a random time. */
+static bool awaits_quiet(struct deliberation *d)
+{
+    const struct memory *m = d->memory;
+    const int64_t stagger_ns = SETTLE_NS + STAGGER * d->facts->jitter_ns;
+    const bool is_quiet = !is_held(d, &d->facts->turn, &m->turn) &&
+                          has_come(d, m->turn.at_ns + stagger_ns) &&
+                          has_come(d, m->queued_ns + stagger_ns);
+    return !is_quiet && !has_come(d, m->queued_ns + RESTLESS_NS + stagger_ns);
+}
+
+/* The service may have a quorum of its own, so running daemons are restarted in
+ * turn. A trial's claim serves as a turn. */
+static bool awaits_turn(struct deliberation *d)
+{
+    struct decision *plan = &d->made;
+    const struct facts *f = d->facts;
+    plan->changes_environment = changes_environment(d);
+    plan->restarts = plan->changes_environment ||
+                     (plan->installs && d->ledger->needs_restart);
+    if (plan->claims) {
+        return is_claimed_elsewhere(d);
+    }
+    const bool interrupts = plan->loads && f->service == SERVICE_RUNNING &&
+                            (plan->restarts || f->restarts);
+    if (!interrupts || f->right == CLAIM_UNSUPPORTED) {
+        return false;
+    }
+    plan->takes_turn = may_claim(d);
+    track_since(&d->memory->queued_ns, true, f->now_ns);
+    return plan->takes_turn ? is_held(d, &f->turn, &d->memory->turn)
+                            : awaits_quiet(d);
+}
+
+/* --- deciding --- */
+
 static enum share_state plan_round(struct deliberation *d)
 {
     struct decision *plan = &d->made;
@@ -564,8 +634,7 @@ static enum share_state plan_round(struct deliberation *d)
     choose_actions(d);
     if (plan->loads || plan->publishes) {
         choose_trial(d);
-        return plan->claims && is_claimed_elsewhere(d) ? SHARE_WAITING
-                                                       : SHARE_DUE;
+        return awaits_turn(d) ? SHARE_WAITING : SHARE_DUE;
     }
     const bool awaits_load =
         d->has_arrived && !outcome_is_bad(d->ledger->own_failure.outcome);
@@ -610,6 +679,7 @@ struct decision rules_decide(struct ledger *l, struct memory *m,
                             d.made.state == SHARE_WRITING;
     m->forced = is_pending ? m->forced : ORDER_NONE;
     m->editing_ns = is_pending ? m->editing_ns : 0;
+    m->queued_ns = d.made.state == SHARE_WAITING ? m->queued_ns : 0;
     must(d.made.state != SHARE_WAITING || d.made.retry_ns != 0);
     return d.made;
 }

@@ -37,12 +37,14 @@ struct facts {
     int64_t jitter_ns; /* keeps machines from claiming all at once */
     char machine[VERDICT_NAME_SIZE];
     enum service_state service;
-    uint64_t run; /* changes with each start by hand; 0 unless it runs */
+    uint64_t run;  /* changes with each start by hand; 0 unless it runs */
+    bool restarts; /* even a plain load interrupts a running daemon */
     /* The ledger's last serial, as it is recorded apart from the ledger. */
     uint64_t serial;
 
     uint64_t cluster;
     struct verdict verdict;
+    struct verdict turn; /* of this machine's lane; it may be the verdict */
     const struct machine_record *others;
     size_t others_count;
     enum claim_right right;
@@ -53,15 +55,23 @@ struct facts {
     void *arg;
 };
 
+/* When a claim was last seen to change. */
+struct hearing {
+    int64_t at_ns;
+    uint64_t serial, beats;
+};
+
 /* What the rules remember while the process lives. Zeroed at its start. */
 struct memory {
     enum share_order order;  /* the caller sets it, and the rules take it */
     enum share_order forced; /* the order that is being carried out */
     bool has_scanned, has_looked; /* at the local side, and at both */
-    /* When the verdict or the shared files were last seen to change. After an
-     * outage, the caller sets both to 0. */
-    int64_t heard_ns, version_ns;
-    uint64_t heard_serial, heard_beats, version;
+    /* After an outage, the caller sets these three times to 0. */
+    struct hearing verdict, turn;
+    int64_t version_ns; /* when the shared files were last seen to change */
+    uint64_t version;
+    int64_t queued_ns; /* since when a restart has awaited its turn, or 0 */
+    bool has_tried_environment; /* the daemon may have other variables */
     int64_t writing_ns; /* since when a differing file has been open, or 0 */
     int64_t editing_ns; /* since when edits have ended each trial, or 0 */
     /* After a failed attempt to publish, the next one waits until then. */
@@ -95,6 +105,9 @@ struct decision {
 
     /* The plan, if the state is SHARE_DUE. */
     bool claims, installs, loads, publishes;
+    bool takes_turn; /* it claims its lane, and gives no verdict */
+    bool restarts;   /* a reload would not suffice for these files */
+    bool changes_environment;
     int64_t grace_ns; /* how long the service must survive */
     bool is_restless; /* the edits never pause, so a trial cannot wait */
 };

@@ -115,7 +115,9 @@ static void release(struct share_world *w, const struct verdict *v)
 {
     struct runner *r = runner_of(w);
     struct verdict last = *v;
-    last.beats = (v->serial == r->claim.serial ? r->claim.beats : v->beats) + 1;
+    const bool is_last =
+        v->lane == r->claim.lane && v->serial == r->claim.serial;
+    last.beats = (is_last ? r->claim.beats : v->beats) + 1;
     r->beat_ns = 0;
     if (r->refused_ns == 0) {
         note_write(r, board_replace(&r->source.board, &last));
@@ -235,6 +237,7 @@ static bool read_shared(struct share_world *w)
     }
     w->facts.cluster = b->cluster;
     w->facts.verdict = b->verdict;
+    w->facts.turn = b->turn;
     w->facts.others = b->others;
     w->facts.others_count = b->others_count;
     choose_right(r);
@@ -371,10 +374,17 @@ static bool has_changed(void *runner)
 static enum outcome load(struct share_world *w, struct load_request request)
 {
     struct runner *r = runner_of(w);
-    request.restarts |= r->settings.restarts;
+    request.restarts |= reload_restarts(&r->reload);
     request.grace_ns = r->settings.has_trial ? request.grace_ns : 0;
     announce_trial(r, request.restarts);
-    const enum outcome outcome = reload_run(&r->reload, request);
+    enum outcome outcome = reload_run(&r->reload, request);
+    if (outcome == OUTCOME_STOPPED && !request.restarts &&
+        reload_restarts(&r->reload)) {
+        ctl_note("its reload ends the service, so it is restarted instead");
+        request.restarts = true;
+        announce_trial(r, true);
+        outcome = reload_run(&r->reload, request);
+    }
     if (outcome_is_bad(outcome)) {
         ctl_warn("after a change of %s, %s", w->ledger.roots[0].local,
                  outcome_text(outcome));

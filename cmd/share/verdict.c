@@ -3,10 +3,12 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "cmd/share/entry.h"
 #include "lib/base/must.h"
 #include "lib/base/text.h"
 #include "lib/kv/trial.h"
 
+#define MACHINES_PER_LANE 10
 #define NAME_CHARACTERS                                                        \
     "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
 
@@ -33,6 +35,12 @@ void verdict_name(const char *machine, char ret[VERDICT_NAME_SIZE])
     for (char *c = ret; *(c += strspn(c, NAME_CHARACTERS)) != '\0';) {
         *c = '_';
     }
+}
+
+unsigned verdict_lane(const char *machine, size_t others)
+{
+    return (unsigned)(hash_of(bytes_of(machine)) %
+                      (1 + others / MACHINES_PER_LANE));
 }
 
 /* --- the value ---
@@ -88,7 +96,7 @@ static bool take_outcome(const char **text, enum outcome *ret,
 
 void verdict_parse(const char *text, struct verdict *ret)
 {
-    struct verdict v = {.serial = ret->serial};
+    struct verdict v = {.lane = ret->lane, .serial = ret->serial};
     uint64_t revision = 0;
     *ret = v;
     const bool is_valid =

@@ -35,6 +35,8 @@ struct share_version {
 #define VERDICT_NAME_SIZE 65
 
 struct verdict {
+    /* A record in another lane than 0 is only claimed, for a restart. */
+    unsigned lane;
     uint64_t serial; /* of the last claim; 0 if there is no record */
 
     /* The last verdict, which stands during a claim. */
@@ -52,8 +54,12 @@ struct verdict {
 /* Reduces a machine's name to the characters that a verdict may have. */
 void verdict_name(const char *machine, char ret[VERDICT_NAME_SIZE]);
 void verdict_format(const struct verdict *v, struct buf *to);
-/* Keeps ret->serial. A malformed value counts as OUTCOME_NONE. */
+/* Keeps the lane and serial. A malformed value counts as OUTCOME_NONE. */
 void verdict_parse(const char *text, struct verdict *ret);
+
+/* Returns the lane in which the machine restarts its service, given the number
+ * of other machines. A small fleet has only the verdict's. */
+unsigned verdict_lane(const char *machine, size_t others);
 
 /* Whether the verdict is about these files, or a later state of them. */
 bool verdict_covers(const struct verdict *v, struct share_version files);

@@ -11,10 +11,11 @@
 #include "lib/base/arena.h"
 #include "lib/base/prng.h"
 
-#define MACHINES  3
-#define LINES_MAX 1024
-#define TEXT_MAX  128
-#define NEVER     INT64_MAX
+#define MACHINES       3
+#define BYSTANDERS_MAX 10
+#define LINES_MAX      1024
+#define TEXT_MAX       128
+#define NEVER          INT64_MAX
 
 /* A directory precedes its contents. */
 enum path {
@@ -75,11 +76,12 @@ struct change {
 
 struct machine {
     struct share_world world; /* it is lost in a crash */
-    struct machine_record others[MACHINES];
+    struct machine_record others[MACHINES + BYSTANDERS_MAX];
     size_t index;
     struct fiber *fiber;
     int64_t wake_ns, beat_ns;
-    uint64_t claimed; /* the serial of its last claim */
+    struct verdict claimed; /* its last claim */
+    int64_t interrupted_ns; /* until when a restart interrupts its service */
     bool is_in_round, has_event;
     bool is_dead; /* every step fails without an effect until it restarts */
     bool is_cut;
@@ -111,7 +113,7 @@ struct cluster {
     uint64_t id;
     bool is_standby;
     int64_t revision;
-    struct verdict verdict;
+    struct verdict verdict, second_lane;
     struct machine_record records[MACHINES]; /* without a name if missing */
 };
 
@@ -127,7 +129,10 @@ struct simulation {
     size_t texts_count, texts_capacity;
 
     bool has_faults, only_appends, is_distant, is_traced;
-    uint64_t actions; /* counts what an idle share must not do */
+    bool restarts;           /* the service cannot reload */
+    size_t bystanders;       /* machines that have only a record */
+    size_t most_interrupted; /* services at one time */
+    uint64_t actions;        /* counts what an idle share must not do */
     uint64_t loads;
     char failure[200]; /* the first one */
 };

@@ -455,6 +455,86 @@ static void tell_of_a_restore_after_an_upgrade(void)
     resolve();
 }
 
+/* --- restarts --- */
+
+/* One machine may be unable to claim. */
+static void tell_of_restarts(void)
+{
+    struct machine *editor = pick(4) == 0 ? NULL : &sim.machines[pick(2)];
+    const bool is_restricted = pick(3) == 0;
+    uint16_t line = 0;
+    sim.restarts = true;
+    sim.machines[2].right = is_restricted ? CLAIM_DENIED : CLAIM_ALLOWED;
+    for (size_t left = 1 + pick(8); left > 0; left--) {
+        simulate(SECOND_NS);
+        line = line_new(LINE_GOOD, 0);
+        user_write(editor, AT_A, 0, line);
+    }
+    if (editor != NULL && !is_restricted) {
+        simulate(20 * SECOND_NS);
+        require_everywhere(AT_A, line, true);
+    }
+    settle_in_agreement();
+    require_everywhere(AT_A, line, true);
+    require(sim.most_interrupted == 1, "two services restart at once");
+}
+
+/* Two of the three machines have the same lane. */
+static void tell_of_restarts_in_a_large_fleet(void)
+{
+    const uint16_t line = line_new(LINE_GOOD, 0);
+    sim.restarts = true;
+    sim.bystanders = BYSTANDERS_MAX;
+    user_write(NULL, AT_A, 0, line);
+    settle_in_agreement();
+    each_machine(m)
+    {
+        m->world.ledger.needs_reload = true;
+        machine_wake(m);
+    }
+    settle_in_agreement();
+    require_everywhere(AT_A, line, true);
+    require(sim.cluster.second_lane.serial > 0, "only one lane is used");
+    require(sim.most_interrupted < MACHINES, "all services restart at once");
+}
+
+/* The first machine to get a turn is cut off in it. A stopped service needs
+ * none. */
+static void tell_of_a_silent_turn(void)
+{
+    struct machine *silent = &sim.machines[0], *stopped = &sim.machines[1];
+    struct machine *last = &sim.machines[2];
+    sim.restarts = true;
+    stopped->service = SERVICE_OFF;
+    stopped->was_off = true;
+    silent->world.ledger.needs_reload = true;
+    machine_wake(silent);
+    simulate(SECOND_NS);
+    machine_connect(silent, false);
+    const uint64_t run = last->run;
+    stopped->world.ledger.needs_reload = last->world.ledger.needs_reload = true;
+    cluster_notify(silent);
+    simulate(5 * SECOND_NS);
+    require(!stopped->world.ledger.needs_reload, "a stopped service waits");
+    require(last->run == run, "a machine does not wait for its turn");
+    simulate(15 * SECOND_NS);
+    require(last->run != run, "a silent machine keeps its turn");
+    machine_connect(silent, true);
+    settle_in_agreement();
+}
+
+static void tell_of_restarts_with_faults(void)
+{
+    sim.restarts = true;
+    tell_of_operations();
+}
+
+static void tell_of_restarts_on_a_standby(void)
+{
+    sim.restarts = true;
+    tell_of_a_standby();
+}
+
 /* --- running --- */
 
 static void begin(uint64_t seed, bool is_traced)
@@ -613,6 +693,31 @@ TEST(simulation, late_change)
 TEST(simulation, restore_after_an_upgrade)
 {
     run(tell_of_a_restore_after_an_upgrade, 5);
+}
+
+TEST(simulation, restarts)
+{
+    run(tell_of_restarts, 50);
+}
+
+TEST(simulation, restarts_in_a_large_fleet)
+{
+    run(tell_of_restarts_in_a_large_fleet, 10);
+}
+
+TEST(simulation, silent_turn)
+{
+    run(tell_of_a_silent_turn, 5);
+}
+
+TEST(simulation, restarts_with_faults)
+{
+    run(tell_of_restarts_with_faults, 50);
+}
+
+TEST(simulation, restarts_on_a_standby)
+{
+    run(tell_of_restarts_on_a_standby, 5);
 }
 
 TEST(simulation, appends_with_faults)

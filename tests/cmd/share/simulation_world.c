@@ -15,6 +15,12 @@ static struct machine *machine_of(struct share_world *w)
     return container_of(w, struct machine, world);
 }
 
+static struct verdict *record_of(unsigned lane)
+{
+    must(lane < 2);
+    return lane == 0 ? &sim.cluster.verdict : &sim.cluster.second_lane;
+}
+
 /* --- steps --- */
 
 static void sleep_for(struct machine *m, int64_t duration_ns)
@@ -98,6 +104,12 @@ static bool read_shared(struct share_world *w)
             m->others[w->facts.others_count++] = c->records[i];
         }
     }
+    for (size_t i = 0; i < sim.bystanders; i++) {
+        m->others[w->facts.others_count++] = (struct machine_record){0};
+    }
+    const unsigned lane = verdict_lane(w->facts.machine, w->facts.others_count);
+    w->facts.turn = *record_of(lane);
+    w->facts.turn.lane = lane;
     if (!remote_step(m)) {
         return false;
     }
@@ -119,6 +131,7 @@ static bool read_service(struct share_world *w)
         return false;
     }
     w->facts.service = m->service;
+    w->facts.restarts = sim.restarts;
     w->facts.run = m->service == SERVICE_RUNNING ? m->run : 0;
     return true;
 }
@@ -274,9 +287,27 @@ static bool has_same_files(const struct machine *m)
     return has;
 }
 
+static void interrupt(struct machine *m)
+{
+    const int64_t duration_ns = pick_ms(2000);
+    size_t count = 0;
+    m->interrupted_ns = sim.now_ns + duration_ns;
+    each_machine(any)
+    {
+        count += any->interrupted_ns > sim.now_ns;
+    }
+    sim.most_interrupted =
+        count > sim.most_interrupted ? count : sim.most_interrupted;
+    sleep_for(m, duration_ns);
+}
+
 static enum outcome load(struct share_world *w, struct load_request request)
 {
     struct machine *m = machine_of(w);
+    request.restarts |= sim.restarts;
+    if (sim.restarts && m->service == SERVICE_RUNNING && !m->is_dead) {
+        interrupt(m);
+    }
     (void)step(m); /* an error would be an outcome */
     if (m->is_dead || m->service >= SERVICE_OFF) {
         m->was_off |= !m->is_dead;
@@ -313,11 +344,12 @@ static void write_verdict(struct machine *m, struct verdict v)
 {
     scoped_buf text = {0};
     require(!sim.cluster.is_standby, "a standby gets a verdict");
-    v.beats = sim.cluster.verdict.beats + 1;
+    struct verdict *record = record_of(v.lane);
+    v.beats = record->beats + 1;
     verdict_format(&v, &text);
     trace(m, "sets verdict %" PRIu64 ": %s", v.serial, buf_text(&text));
-    sim.cluster.verdict.serial = v.serial;
-    verdict_parse(buf_text(&text), &sim.cluster.verdict);
+    record->serial = v.serial;
+    verdict_parse(buf_text(&text), record);
     sim.actions++;
     cluster_notify(m);
 }
@@ -329,20 +361,21 @@ static enum claim_result claim(struct share_world *w, const struct verdict *v)
         w->facts.right = m->right;
         return CLAIM_REFUSED;
     }
-    if (!remote_step(m) || sim.cluster.verdict.serial + 1 != v->serial) {
+    if (!remote_step(m) || record_of(v->lane)->serial + 1 != v->serial) {
         return CLAIM_LOST;
     }
     write_verdict(m, *v);
-    m->claimed = v->serial;
+    m->claimed = *v;
     m->beat_ns = sim.now_ns + BEAT_NS;
     return remote_step(m) ? CLAIM_WON : CLAIM_LOST;
 }
 
 static void beat(struct machine *m)
 {
+    struct verdict *record = record_of(m->claimed.lane);
     m->beat_ns += BEAT_NS;
-    if (!m->is_cut && sim.cluster.verdict.serial == m->claimed) {
-        sim.cluster.verdict.beats++;
+    if (!m->is_cut && record->serial == m->claimed.serial) {
+        record->beats++;
         cluster_notify(m);
     }
 }
@@ -361,7 +394,7 @@ static void require_survivable(const struct machine *m, const struct entry *e,
 static void release(struct share_world *w, const struct verdict *v)
 {
     struct machine *m = machine_of(w);
-    const struct verdict *old = &sim.cluster.verdict;
+    const struct verdict *old = record_of(v->lane);
     if (!remote_step(m) || old->serial != v->serial) {
         return;
     }
