@@ -70,8 +70,15 @@ void blobs_collect(const struct blobs *b, const struct ledger *l)
     struct omap needed = {0};
     ledger_each(p, l)
     {
-        const struct entry *all[] = {&p->base, &p->local, &p->shared,
-                                     &p->merged};
+        const struct entry *all[] = {&p->base,
+                                     &p->local,
+                                     &p->shared,
+                                     &p->merged,
+                                     &p->own.last.on_disk,
+                                     &p->own.known.plain,
+                                     &p->own.known.on_disk,
+                                     &p->own.planned.plain,
+                                     &p->own.planned.on_disk};
         for (size_t i = 0; i < count_of(all); i++) {
             if (entry_has_contents(all[i]) &&
                 (i == 0 || !entry_equal(all[i], all[0]))) {
@@ -104,18 +111,19 @@ static bool read_edit(struct blobs *b, const struct entry *base,
                                              .output = diff}) == 1;
 }
 
-bool blobs_merge(void *blobs, const struct share_path *p, struct entry *ret)
+bool blobs_merge(void *blobs, struct merge_input in, struct entry *ret)
 {
     scoped_buf base = {0}, shared = {0}, local = {0}, merged = {0};
     scoped_buf shared_diff = {0}, local_diff = {0};
-    return blobs_get(blobs, &p->base, &base) == 0 &&
-           read_edit(blobs, &p->base, &p->shared, &shared, &shared_diff) &&
-           read_edit(blobs, &p->base, &p->local, &local, &local_diff) &&
-           merge_texts(
-               buf_bytes(&base),
-               (struct edited_text){buf_bytes(&shared),
-                                    buf_bytes(&shared_diff)},
-               (struct edited_text){buf_bytes(&local), buf_bytes(&local_diff)},
-               &merged) &&
+    return blobs_get(blobs, in.base, &base) == 0 &&
+           read_edit(blobs, in.base, in.shared, &shared, &shared_diff) &&
+           read_edit(blobs, in.base, in.local, &local, &local_diff) &&
+           merge_texts(buf_bytes(&base),
+                       (struct edited_text){buf_bytes(&shared),
+                                            buf_bytes(&shared_diff), false},
+                       (struct edited_text){buf_bytes(&local),
+                                            buf_bytes(&local_diff),
+                                            in.local_yields},
+                       &merged) &&
            blobs_put(blobs, buf_bytes(&merged), ret) == 0;
 }

@@ -6,7 +6,7 @@
 
 #include <limits.h>
 
-#include "cmd/share/ledger.h"
+#include "cmd/share/rules.h"
 
 struct blobs {
     char directory[PATH_MAX];
@@ -21,6 +21,6 @@ int blobs_get(struct blobs *b, const struct entry *e, struct buf *ret);
 void blobs_collect(const struct blobs *b, const struct ledger *l);
 
 /* For facts.merge. The argument is a struct blobs. */
-bool blobs_merge(void *blobs, const struct share_path *p, struct entry *ret);
+bool blobs_merge(void *blobs, struct merge_input in, struct entry *ret);
 
 #endif

@@ -227,9 +227,15 @@ static void add_shared_failure(struct phrases *p)
 
 /* --- single paths --- */
 
+static bool may_have_own_writes(const struct share_path *p)
+{
+    return p->state == PATH_CONFLICT &&
+           (p->own.is_unclear || p->own.is_entangled);
+}
+
 static bool is_in_conflict(const struct share_path *p)
 {
-    return p->state == PATH_CONFLICT;
+    return p->state == PATH_CONFLICT && !may_have_own_writes(p);
 }
 
 static bool is_edited_by_package(const struct share_path *p)
@@ -259,6 +265,16 @@ static void add_differences(struct phrases *p)
                 names, p->name),
             say(p, "%s; if each machine needs its own, on all: %s", choice(p),
                 ignoring(p, key_rest(first->key))));
+    }
+    names = paths(p, may_have_own_writes);
+    if (names != NULL) {
+        add(p, SHARE_CONFLICT,
+            say(p,
+                "a change to %s of the shared service %s stays on this "
+                "machine, because it cannot be told from what the daemon has "
+                "written",
+                names, p->name),
+            choice(p));
     }
     names = name_paths(p, is_edited_by_package, &first);
     if (names != NULL) {

@@ -384,6 +384,8 @@ static void watch_local_files(struct runner *r)
     local_scan_watch_name(&r->local, "/etc", "passwd");
     local_scan_watch_name(&r->local, "/etc", "group");
     authors_start();
+    r->local.tells_writers = r->settings.keeps_own_writes;
+    runner_name_daemons(r);
 }
 
 void follower_run(struct runner *r)

@@ -172,7 +172,8 @@ void ledger_prune(struct ledger *l)
         next = omap_next(next);
         const uint32_t kinds =
             p->base.kind | p->loaded.kind | p->shared.kind | p->local.kind;
-        if (kinds == ENTRY_NONE && !p->is_foreign) {
+        if (kinds == ENTRY_NONE && !p->is_foreign &&
+            !pair_differs(&p->own.known)) {
             omap_remove(&l->paths, &p->node);
             free(p);
         }
@@ -181,7 +182,8 @@ void ledger_prune(struct ledger *l)
 
 /* --- summaries --- */
 
-/* An editor's own files change the times of a directory. */
+/* An editor's own files change the times of a directory, and a daemon those of
+ * a file that it rewrites. */
 uint64_t ledger_stamp(const struct ledger *l)
 {
     scoped_buf all = {0};
@@ -192,8 +194,9 @@ uint64_t ledger_stamp(const struct ledger *l)
             !is_written) {
             write_sized(&all, p->node.key);
             entry_write(&all, &p->local);
-            write_svarint(&all,
-                          entry_has_contents(&p->local) ? p->changed_ns : 0);
+            const bool has_time =
+                entry_has_contents(&p->local) && !pair_differs(&p->own.last);
+            write_svarint(&all, has_time ? p->changed_ns : 0);
         }
     }
     return hash_of(buf_bytes(&all));

@@ -56,6 +56,39 @@ struct scanned_file {
     unsigned repeats;
 };
 
+/* A version of a file without and with its daemon's own changes. */
+struct version_pair {
+    struct entry plain, on_disk;
+};
+
+static inline bool pair_differs(const struct version_pair *pair)
+{
+    return !entry_equal(&pair->plain, &pair->on_disk);
+}
+
+enum writer {
+    WRITER_DAEMON = 1,
+    WRITER_OTHER = 2,
+    WRITER_UNSEEN = 4 /* the share was not watching */
+};
+
+/* See own_writes.h. */
+struct own_writes {
+    /* These fields are stored. */
+    struct version_pair known;   /* it defines the daemon's changes */
+    struct version_pair planned; /* for an installation */
+    bool is_unclear;             /* the daemon may have made part of the edit */
+
+    /* A scan sets these two. */
+    struct entry scanned;
+    unsigned writers; /* since the last scan, if the share tells them apart */
+
+    struct version_pair last; /* after the last scan or installation */
+    bool is_entangled; /* an edit overlaps the changes, so `last` has them */
+    bool has_plan;
+    uint64_t stripped_of, planned_of; /* hashes of the merged versions */
+};
+
 struct share_path {
     struct omap_node node;
 
@@ -72,8 +105,10 @@ struct share_path {
     uint64_t failed;       /* the fingerprint of an edit that has failed */
     bool keeps_copy;       /* the next replacement saves what it replaces */
 
+    struct own_writes own;
+
     /* These come from a scan of the local files. */
-    struct entry local;
+    struct entry local; /* without the daemon's own changes */
     int64_t changed_ns; /* its ctime */
     bool is_foreign;    /* a mount point or a special file */
     bool is_open;       /* for writing */
@@ -88,6 +123,11 @@ struct share_path {
 
     char key[];
 };
+
+static inline const struct entry *path_on_disk(const struct share_path *p)
+{
+    return pair_differs(&p->own.last) ? &p->own.last.on_disk : &p->local;
+}
 
 /* What a command has asked for. */
 enum share_order { ORDER_NONE, ORDER_RESET, ORDER_PUBLISH };

@@ -8,7 +8,9 @@ enum {
     HAS_LOADED = 1, /* it differs from the base */
     HAS_SHARED = 2, /* likewise */
     MAY_BE_MIRRORED = 4,
-    KEEPS_COPY = 8
+    KEEPS_COPY = 8,
+    HAS_OWN_WRITES = 16,
+    IS_UNCLEAR = 32
 };
 enum { HAS_HAD_SERVICE = 1, NEEDS_RELOAD = 2, NEEDS_RESTART = 4 };
 
@@ -44,12 +46,20 @@ static void write_failure(struct buf *to, const struct failure *f)
     write_u64(to, f->run);
 }
 
+static void write_pair(struct buf *to, const struct version_pair *pair)
+{
+    entry_write(to, &pair->plain);
+    entry_write(to, &pair->on_disk);
+}
+
 static void write_path(struct buf *to, const struct share_path *p)
 {
     const uint8_t flags = HAS_LOADED * !entry_equal(&p->loaded, &p->base) |
                           HAS_SHARED * !entry_equal(&p->shared, &p->base) |
                           MAY_BE_MIRRORED * p->may_be_mirrored |
-                          KEEPS_COPY * p->keeps_copy;
+                          KEEPS_COPY * p->keeps_copy |
+                          HAS_OWN_WRITES * pair_differs(&p->own.known) |
+                          IS_UNCLEAR * p->own.is_unclear;
     write_sized(to, p->node.key);
     write_u8(to, flags);
     entry_write(to, &p->base);
@@ -67,6 +77,10 @@ static void write_path(struct buf *to, const struct share_path *p)
     write_varint(to, p->failed);
     write_versions(to, &p->earlier);
     write_versions(to, &p->seen);
+    if ((flags & HAS_OWN_WRITES) != 0) {
+        write_pair(to, &p->own.known);
+        write_pair(to, &p->own.planned);
+    }
 }
 
 void ledger_encode(const struct ledger *l, struct buf *to)
@@ -96,7 +110,8 @@ void ledger_encode(const struct ledger *l, struct buf *to)
     {
         const uint32_t kinds = p->base.kind | p->loaded.kind | p->shared.kind;
         if (kinds != ENTRY_NONE || p->package != PACKAGE_NONE ||
-            p->seen.count > 0 || p->failed != 0) {
+            p->seen.count > 0 || p->failed != 0 ||
+            pair_differs(&p->own.known) || p->own.is_unclear) {
             write_path(to, p);
         }
     }
@@ -120,6 +135,12 @@ static void read_failure(struct reader *r, struct failure *ret)
     ret->run = read_u64(r);
 }
 
+static void read_pair(struct reader *r, struct version_pair *ret)
+{
+    entry_read(r, &ret->plain);
+    entry_read(r, &ret->on_disk);
+}
+
 static void read_path(struct reader *r, struct share_path *p)
 {
     const uint8_t flags = read_u8(r);
@@ -139,6 +160,11 @@ static void read_path(struct reader *r, struct share_path *p)
     p->failed = read_varint(r);
     read_versions(r, &p->earlier);
     read_versions(r, &p->seen);
+    if ((flags & HAS_OWN_WRITES) != 0) {
+        read_pair(r, &p->own.known);
+        read_pair(r, &p->own.planned);
+    }
+    p->own.is_unclear = (flags & IS_UNCLEAR) != 0;
     p->may_be_mirrored = (flags & MAY_BE_MIRRORED) != 0;
     p->keeps_copy = (flags & KEEPS_COPY) != 0;
 }

@@ -95,11 +95,19 @@ void local_scan_take_events(struct local_scan *s)
 
 /* --- files that the service keeps rewriting --- */
 
+static const char *name_of(const struct local_scan *s,
+                           const struct share_path *p)
+{
+    const bool is_root = key_rest(p->key)[0] == '\0';
+    return safe_path_last(
+        is_root ? s->side.ledger->roots[key_root(p->key)].local : p->key);
+}
+
 static void note_echo(struct local_scan *s, struct share_path *p,
                       const struct entry *now, int64_t changed_ns)
 {
     struct scanned_file *f = &p->scanned;
-    const struct author author = authors_find(safe_path_last(p->key));
+    const struct author author = authors_find(name_of(s, p));
     struct echoed_change change = {.seen_ns = job_now_ns(), .is_local = true};
     if (author.person != AUTHOR_NOBODY) {
         *f = (struct scanned_file){0};
@@ -155,17 +163,25 @@ static void update(struct local_scan *s, struct share_path *p,
     const bool is_installed = entry_equal(now, &p->shared) ||
                               entry_equal(now, &p->base) ||
                               entry_equal(now, &p->tried);
-    if (entry_equal(now, &p->local)) {
+    if (s->tells_writers) {
+        p->own.writers |= s->period != 0
+                              ? authors_since(name_of(s, p), s->period)
+                              : WRITER_UNSEEN;
+    }
+    const bool has_own_writes =
+        p->own.writers == WRITER_DAEMON || pair_differs(&p->own.known);
+    if (entry_equal(now, &p->own.scanned)) {
         if (p->hold >= HOLD_LONG && changed_ns != p->changed_ns) { /* touched */
             p->scanned = (struct scanned_file){0};
             s->echoes = (struct echoes){0};
         }
-    } else if (s->scans > 1 && !is_installed && !r->is_open) {
+    } else if (s->scans > 1 && !is_installed && !r->is_open &&
+               !has_own_writes) {
         note_echo(s, p, now, changed_ns);
     }
     const bool is_settled =
         !r->is_open && clock_ns(CLOCK_REALTIME) - changed_ns >= RACY_NS;
-    p->local = *now;
+    p->local = p->own.scanned = *now;
     p->changed_ns = changed_ns;
     p->is_foreign = r->is_foreign;
     p->is_open = r->is_open;
@@ -269,6 +285,7 @@ enum status local_scan(struct local_scan *s, struct fault *reterr)
     struct walk w = {.scan = s};
     scoped_buf path = {0};
     int error = 0;
+    const uint64_t period = authors_begin_period();
     s->scans++;
     s->due_ns = 0;
     for (size_t i = 0; i < l->roots_count && error == 0; i++) {
@@ -292,6 +309,7 @@ enum status local_scan(struct local_scan *s, struct fault *reterr)
         }
         p->hold = hold_of(s, p);
     }
+    s->period = period;
     return ST_OK;
 }
 

@@ -17,6 +17,7 @@ struct hunk {
     size_t start, end;
     struct lines added;
     size_t order;
+    bool yields, is_dropped;
 };
 
 struct hunks {
@@ -66,7 +67,7 @@ static bool read_hunks(struct arena *arena, size_t base_count,
     const struct lines diff = split(arena, edit.diff);
     size_t size = base_count;
     for (size_t i = 0; i < diff.count; i++) {
-        struct hunk h = {.order = to->count};
+        struct hunk h = {.order = to->count, .yields = edit.yields};
         size_t removed, first;
         if (!bytes_starts_with(diff.all[i], bytes_of("@@ -"))) {
             continue;
@@ -103,6 +104,30 @@ static int compare_hunks(const void *one, const void *other)
 }
 
 /* --- combining --- */
+
+/* The hunks of each edit are in order. */
+static void drop_overwritten(struct hunks *hunks)
+{
+    size_t kept = 0, other = 0;
+    for (size_t i = 0; i < hunks->count; i++) {
+        struct hunk *h = &hunks->all[i];
+        if (!h->yields || h->added.count > h->end - h->start) {
+            continue;
+        }
+        while (other < hunks->count &&
+               (hunks->all[other].yields || hunks->all[other].end < h->end)) {
+            other++;
+        }
+        h->is_dropped =
+            other < hunks->count && hunks->all[other].start <= h->start;
+    }
+    for (size_t i = 0; i < hunks->count; i++) {
+        if (!hunks->all[i].is_dropped) {
+            hunks->all[kept++] = hunks->all[i];
+        }
+    }
+    hunks->count = kept;
+}
 
 /* Whether `whole` has all lines of `part`, in their order. */
 static bool contains(struct lines whole, struct lines part)
@@ -182,6 +207,7 @@ bool merge_texts(struct bytes base, struct edited_text first,
         !read_hunks(&arena, old.count, second, &hunks) || hunks.count == 0) {
         return false;
     }
+    drop_overwritten(&hunks);
     qsort(hunks.all, hunks.count, sizeof *hunks.all, compare_hunks);
     const struct hunk *last = hunks.all;
     put_lines(to, old, 0, last->start);

@@ -11,6 +11,9 @@
 /* An edited text, and the output of `diff -U0` from the base to that text. */
 struct edited_text {
     struct bytes text, diff;
+    /* Where the other edit replaces all the lines of one of its changes, that
+     * change is dropped, unless it has lengthened the text. */
+    bool yields;
 };
 
 /* Whether it is a text that ends with a complete line. */

@@ -1,5 +1,7 @@
 #include "cmd/share/path_rules.h"
 
+#include "cmd/share/own_writes.h"
+
 static bool has_local_change(const struct share_path *p)
 {
     return !entry_equal(&p->local, &p->base) && p->package == PACKAGE_NONE;
@@ -39,6 +41,7 @@ void paths_observe(struct ledger *l)
         p->state = is_own ? PATH_OWN : PATH_EQUAL;
         if (is_own) {
             ledger_agree(l, p, ENTRY_MISSING);
+            p->own = (struct own_writes){0};
             p->local = p->loaded = *ENTRY_MISSING;
         }
         note_version(p);
@@ -142,6 +145,10 @@ static void skip_earlier_version(struct ledger *l, struct share_path *p)
 static void settle(struct ledger *l, struct share_path *p,
                    const struct facts *f)
 {
+    if (pair_differs(&p->own.last) && has_shared_change(p) &&
+        entry_equal(path_on_disk(p), &p->shared)) {
+        own_writes_forget(p); /* somebody has made the same changes for all */
+    }
     if (p->package != PACKAGE_NONE) {
         settle_package(l, p, f);
     }
@@ -177,16 +184,21 @@ static bool merge_number(uint32_t base, uint32_t local, uint32_t shared,
     return local == base || shared == base || local == shared;
 }
 
-static bool merge_contents(const struct share_path *p, const struct facts *f,
-                           struct entry *ret)
+bool entries_merge(const struct facts *f, struct merge_input in,
+                   struct entry *ret)
 {
-    const bool has_local =
-        memcmp(p->local.hash, p->base.hash, SHA256_SIZE) != 0;
-    const bool has_both =
-        has_local && memcmp(p->shared.hash, p->base.hash, SHA256_SIZE) != 0 &&
-        memcmp(p->shared.hash, p->local.hash, SHA256_SIZE) != 0;
-    *ret = has_local ? p->local : p->shared;
-    return !has_both || (ret->kind == ENTRY_FILE && f->merge(f->arg, p, ret));
+    const struct entry *base = in.base, *local = in.local, *shared = in.shared;
+    const bool has_local = memcmp(local->hash, base->hash, SHA256_SIZE) != 0;
+    const bool has_both = has_local &&
+                          memcmp(shared->hash, base->hash, SHA256_SIZE) != 0 &&
+                          memcmp(shared->hash, local->hash, SHA256_SIZE) != 0;
+    *ret = has_local ? *local : *shared;
+    return base->kind == local->kind && base->kind == shared->kind &&
+           (!has_both ||
+            (ret->kind == ENTRY_FILE && f->merge(f->arg, in, ret))) &&
+           merge_number(base->mode, local->mode, shared->mode, &ret->mode) &&
+           merge_number(base->uid, local->uid, shared->uid, &ret->uid) &&
+           merge_number(base->gid, local->gid, shared->gid, &ret->gid);
 }
 
 /* The result is kept, because a merge starts programs. */
@@ -197,13 +209,8 @@ static bool merge(struct share_path *p, const struct facts *f)
         hash_of((struct bytes){(const uint8_t *)three, sizeof three});
     struct entry *to = &p->merged;
     if (p->merged_of != of) {
-        const bool is_merged =
-            p->base.kind == p->local.kind && p->base.kind == p->shared.kind &&
-            merge_contents(p, f, to) &&
-            merge_number(p->base.mode, p->local.mode, p->shared.mode,
-                         &to->mode) &&
-            merge_number(p->base.uid, p->local.uid, p->shared.uid, &to->uid) &&
-            merge_number(p->base.gid, p->local.gid, p->shared.gid, &to->gid);
+        const struct merge_input in = {&p->base, &p->local, &p->shared, false};
+        const bool is_merged = entries_merge(f, in, to);
         *to = is_merged ? *to : *ENTRY_MISSING;
         p->merged_of = of;
     }
@@ -230,10 +237,17 @@ static enum path_state state_of(struct ledger *l, struct share_path *p,
     if (is_being_written(p)) {
         return PATH_BUSY;
     }
-    if (is_local && is_shared) {
-        return merge(p, f) ? PATH_MERGED : PATH_CONFLICT;
+    if (is_local && (p->own.is_unclear || p->own.is_entangled)) {
+        return PATH_CONFLICT;
     }
-    return is_local ? PATH_EDITED : PATH_INCOMING;
+    if (!is_shared) {
+        return PATH_EDITED;
+    }
+    if (is_local) {
+        return merge(p, f) && own_writes_plan(p, f, &p->merged) ? PATH_MERGED
+                                                                : PATH_CONFLICT;
+    }
+    return own_writes_plan(p, f, &p->shared) ? PATH_INCOMING : PATH_CONFLICT;
 }
 
 void paths_classify(struct ledger *l, const struct facts *f)

@@ -4,6 +4,10 @@
 
 #include "cmd/share/rules.h"
 
+/* Merges two changes of a version. Returns false if they conflict. */
+bool entries_merge(const struct facts *f, struct merge_input in,
+                   struct entry *ret);
+
 /* Gives each path PATH_OWN or PATH_EQUAL, and notes its local version. */
 void paths_observe(struct ledger *l);
 /* Then moves the bases that need no action, and sets every state. */

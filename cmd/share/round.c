@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "cmd/share/own_writes.h"
 #include "lib/base/array.h"
 
 #define BACKOFF_MIN_NS (2 * SECOND_NS)
@@ -77,7 +78,8 @@ static bool install(struct round *r)
     ledger_each(p, r->ledger)
     {
         if (p->state == PATH_INCOMING || p->state == PATH_MERGED) {
-            steps_add(&r->installed, p, &p->local, wanted_version(p));
+            steps_add(&r->installed, p, path_on_disk(p),
+                      own_writes_added(p, wanted_version(p)));
         }
     }
     steps_sort(&r->installed);
@@ -88,7 +90,8 @@ static bool install(struct round *r)
         const struct step *s = &r->installed.all[i];
         skipped += s->result == STEP_SKIPPED;
         if (s->result == STEP_DONE) {
-            ledger_get(r->ledger, s->key)->tried = s->to;
+            struct share_path *p = ledger_get(r->ledger, s->key);
+            p->tried = own_writes_note_installed(p, &s->to);
         }
     }
     r->is_complete = skipped == 0;
@@ -103,7 +106,7 @@ static void adopt_installed(struct round *r)
         const struct step *s = &r->installed.all[i];
         struct share_path *p = ledger_get(r->ledger, s->key);
         if (s->result == STEP_DONE) {
-            const bool is_whole = entry_equal(&s->to, wanted_version(p));
+            const bool is_whole = s->to.kind == wanted_version(p)->kind;
             /* A merge will replace the shared file in its turn. */
             const bool keeps_copy = p->keeps_copy && p->state == PATH_MERGED;
             ledger_agree(r->ledger, p, is_whole ? &p->shared : &s->to);
@@ -186,6 +189,9 @@ static enum outcome load_earlier_files(struct round *r)
     ledger_each(p, r->ledger)
     {
         p->tried = p->local;
+    }
+    if (w->facts.keeps_own_writes) { /* the daemon may write when it starts */
+        (void)w->read_local(w);
     }
     if (!w->check(w)) {
         return OUTCOME_CHECK_FAILED;

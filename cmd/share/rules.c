@@ -2,6 +2,7 @@
 
 #include <fnmatch.h>
 
+#include "cmd/share/own_writes.h"
 #include "cmd/share/path_rules.h"
 #include "lib/base/must.h"
 #include "lib/base/text.h"
@@ -192,6 +193,10 @@ static void give_up(struct ledger *l, struct share_path *p,
                     const struct entry *loser)
 {
     if (p->state != PATH_OWN) {
+        if (p->own.is_entangled) {
+            own_writes_forget(p);
+        }
+        p->own.is_unclear = false;
         ledger_agree(l, p, loser);
         p->keeps_copy =
             entry_has_contents(loser) && !entry_equal(&p->local, &p->shared);
@@ -203,6 +208,7 @@ static void join(struct ledger *l, size_t root)
     ledger_each(p, l)
     {
         if (key_root(p->key) == root && p->state != PATH_OWN) {
+            own_writes_forget(p);
             give_up(l, p, &p->local);
             p->loaded = p->local;
             l->needs_restart |= !entry_equal(&p->local, &p->shared);
@@ -274,6 +280,9 @@ static void take_order(struct deliberation *d)
     } else {
         ledger_each(p, l)
         {
+            if (!own_writes_plan(p, d->facts, &p->shared)) {
+                own_writes_forget(p);
+            }
             give_up(l, p, &p->local);
         }
     }

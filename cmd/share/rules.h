@@ -31,14 +31,20 @@ enum claim_right {
     CLAIM_UNSUPPORTED /* no machine can, or this one wants no trials */
 };
 
+struct merge_input {
+    const struct entry *base, *local, *shared;
+    bool local_yields; /* see merge.h */
+};
+
 /* What the machine has observed, apart from the files. */
 struct facts {
     int64_t now_ns;
     int64_t jitter_ns; /* keeps machines from claiming all at once */
     char machine[VERDICT_NAME_SIZE];
     enum service_state service;
-    uint64_t run;  /* changes with each start by hand; 0 unless it runs */
-    bool restarts; /* even a plain load interrupts a running daemon */
+    uint64_t run; /* changes with each start by hand; 0 unless it runs */
+    bool keeps_own_writes; /* see own_writes.h */
+    bool restarts;         /* even a plain load interrupts a running daemon */
     /* The ledger's last serial, as it is recorded apart from the ledger. */
     uint64_t serial;
 
@@ -51,7 +57,7 @@ struct facts {
 
     /* Merges the three versions of a file by lines, and sets the size and hash
      * in *ret. Returns false if they conflict. */
-    bool (*merge)(void *arg, const struct share_path *p, struct entry *ret);
+    bool (*merge)(void *arg, struct merge_input in, struct entry *ret);
     void *arg;
 };
 

@@ -10,8 +10,10 @@
 #include "cmd/common/job.h"
 #include "cmd/ctl/message.h"
 #include "cmd/local/local_machine.h"
+#include "cmd/share/authors.h"
 #include "cmd/share/check.h"
 #include "cmd/share/findings.h"
+#include "cmd/share/own_writes.h"
 #include "cmd/share/publisher.h"
 #include "cmd/share/roots.h"
 #include "cmd/share/stage.h"
@@ -207,6 +209,9 @@ static bool read_local(struct share_world *w)
     struct runner *r = runner_of(w);
     struct fault why;
     const enum status st = local_scan(&r->local, &why);
+    if (st == ST_OK) {
+        own_writes_hide(&w->ledger, &w->facts);
+    }
     if (r->source.side.is_plain) {
         keep_local_access(&w->ledger);
     }
@@ -244,10 +249,26 @@ static bool read_shared(struct share_world *w)
     return !r->is_source_due;
 }
 
+void runner_name_daemons(struct runner *r)
+{
+    scoped_arena arena = {0};
+    scoped_buf names = {0};
+    struct units daemons;
+    if (r->local.tells_writers &&
+        daemons_read(&arena, r->settings.units, &daemons)) {
+        names_split(r->settings.units, &names);
+        for (size_t i = 0; i < daemons.count; i++) {
+            daemons_add(&names, &daemons.all[i]);
+        }
+        authors_set_daemons(&names);
+    }
+}
+
 static bool read_service(struct share_world *w)
 {
     struct runner *r = runner_of(w);
     struct fault why;
+    runner_name_daemons(r);
     return reload_survey(&r->reload, &w->facts) ||
            succeeds(r,
                     fault_set(&why, ST_IO, "cannot ask systemd about %s",
@@ -434,6 +455,7 @@ void runner_init(struct runner *r, const struct share_settings *settings)
                                 .arg = r};
     (void)!getrandom(&random, sizeof random, GRND_NONBLOCK);
     f->jitter_ns = random % JITTER_NS;
+    f->keeps_own_writes = settings->keeps_own_writes;
     f->merge = blobs_merge;
     f->arg = &r->records.blobs;
 }

@@ -44,6 +44,8 @@ void runner_init(struct runner *r, const struct share_settings *settings);
 enum status runner_open(struct runner *r, struct fault *reterr) MUST_USE;
 void runner_fini(struct runner *r);
 
+/* Tells authors.c which units are the daemon's, if that matters. */
+void runner_name_daemons(struct runner *r);
 /* Reads both sides. */
 enum status runner_read(struct runner *r, struct fault *reterr) MUST_USE;
 /* Returns the directory for copies of replaced files, and publishes it. */

@@ -65,8 +65,10 @@ static void check_merge(struct bytes data)
         }
         data = bytes_after(data, parts[i].size + (parts[i].size < data.size));
     }
-    must(!merge_texts(parts[0], (struct edited_text){parts[1], parts[2]},
-                      (struct edited_text){parts[3], parts[4]}, &merged) ||
+    must(!merge_texts(
+             parts[0], (struct edited_text){parts[1], parts[2], false},
+             (struct edited_text){parts[3], parts[4], parts[0].size % 2 == 0},
+             &merged) ||
          merge_accepts(buf_bytes(&merged)));
 }
 

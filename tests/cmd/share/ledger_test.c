@@ -48,6 +48,9 @@ static void fill(struct ledger *l)
     p->revision = 18;
     p->failed = UINT64_MAX;
     p->may_be_mirrored = p->keeps_copy = true;
+    p->own.known = (struct version_pair){p->base, p->loaded};
+    p->own.planned = (struct version_pair){p->packaged, p->shared};
+    p->own.is_unclear = true;
     versions_add(&p->earlier, 19);
     for (uint64_t i = 0; i < VERSIONS_MAX; i++) {
         versions_add(&p->seen, 20 + i);

@@ -7,6 +7,8 @@
 #include "lib/base/text.h"
 #include "tests/support/test.h"
 
+static bool second_yields;
+
 struct texts {
     const char *base, *first, *second;
 };
@@ -43,8 +45,10 @@ static bool merge(struct texts t, struct buf *ret, bool *ret_has_diff3)
     EXPECT(WIFEXITED(status) && WEXITSTATUS(status) < 2);
     const bool is_merged = merge_texts(
         bytes_of(t.base),
-        (struct edited_text){bytes_of(t.first), get(dir, "1", &first)},
-        (struct edited_text){bytes_of(t.second), get(dir, "2", &second)}, ret);
+        (struct edited_text){bytes_of(t.first), get(dir, "1", &first), false},
+        (struct edited_text){bytes_of(t.second), get(dir, "2", &second),
+                             second_yields},
+        ret);
     *ret_has_diff3 = WEXITSTATUS(status) == 0;
     if (is_merged && *ret_has_diff3) {
         EXPECT_BYTES(buf_bytes(ret), get(dir, "3", &wanted));
@@ -79,6 +83,17 @@ TEST(merge, two_additions_at_one_place_both_stay)
     expect_merge((struct texts){"", "y\n", "x\n"}, "y\nx\n");
     expect_merge((struct texts){"a\n", "a\nx {\n}\n\n", "a\ny {\n}\n\n"},
                  "a\nx {\n}\n\ny {\n}\n\n");
+}
+
+TEST(merge, a_change_that_yields_is_overwritten_but_loses_no_added_line)
+{
+    second_yields = true;
+    expect_merge((struct texts){"a\nb\nc\n", "x\nb\nc\n", "A\nb\nC\n"},
+                 "x\nb\nC\n");
+    expect_merge((struct texts){"a\nb\nc\n", "a\nx\n", "a\nb\n"}, "a\nx\n");
+    expect_merge((struct texts){"a\nb\n", "a\nx\n", "a\nB\nc\n"}, NULL);
+    expect_merge((struct texts){"a\nb\n", "a\nx\n", "A\nB\n"}, NULL);
+    second_yields = false;
 }
 
 /* After a crash, a machine merges a result of its own again. */
@@ -124,10 +139,11 @@ TEST(merge, a_diff_that_does_not_fit_is_refused)
                                         "@@ -1,-1 +2 @@\n",
                                         "@@ -1,0\n"};
     const struct edited_text good = {bytes_of("x\na\n"),
-                                     bytes_of("@@ -0,0 +1 @@\n")};
+                                     bytes_of("@@ -0,0 +1 @@\n"), false};
     for (size_t i = 0; i < count_of(diffs); i++) {
         scoped_buf merged = {0};
-        const struct edited_text bad = {bytes_of("a\ny\n"), bytes_of(diffs[i])};
+        const struct edited_text bad = {bytes_of("a\ny\n"), bytes_of(diffs[i]),
+                                        false};
         EXPECT(!merge_texts(bytes_of("a\n"), good, bad, &merged));
     }
 }

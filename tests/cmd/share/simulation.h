@@ -38,6 +38,7 @@ enum line_kind {
     LINE_TYPO,     /* it fails everywhere */
     LINE_LOCAL,    /* it passes only on the machine `suits` */
     LINE_PACKAGED, /* a package has written it */
+    LINE_OWN,      /* a daemon has written it */
     LINE_PARTIAL   /* a program that still has the file open has written it */
 };
 enum symptom { FAILS_CHECK, FAILS_RELOAD, FAILS_LATER, SYMPTOMS };
@@ -96,6 +97,7 @@ struct machine {
     enum package_change packaged_how[2 * PATHS];
     size_t packaged_count;
     bool has_packaged, has_purged;
+    unsigned writers[PATHS];       /* since the last scan */
     bool is_edited;                /* since the last scan */
     bool has_held_file;            /* echoes.c holds AT_B */
     struct entry unwritten[PATHS]; /* what an open file will have */
@@ -129,6 +131,8 @@ struct simulation {
     size_t texts_count, texts_capacity;
 
     bool has_faults, only_appends, is_distant, is_traced;
+    bool keeps_own_writes;
+    bool has_orders;         /* --publish may have spread a daemon's lines */
     bool restarts;           /* the service cannot reload */
     size_t bystanders;       /* machines that have only a record */
     size_t most_interrupted; /* services at one time */
@@ -191,7 +195,8 @@ bool line_fails(size_t line, const struct machine *m);
 const struct text *text_of(const struct entry *e);
 bool text_has(const struct text *t, size_t line);
 struct entry file_of(const struct text *t, uint32_t mode);
-bool files_merge(void *arg, const struct share_path *p, struct entry *ret);
+struct entry without_own_lines(const struct entry *e);
+bool files_merge(void *arg, struct merge_input in, struct entry *ret);
 
 struct tree *tree_of(struct machine *m);
 void tree_collect(const struct tree *t, struct line_set *to);
@@ -221,6 +226,8 @@ void user_remove(struct machine *m, enum path top);
 /* Removes every line that fails anywhere. */
 void user_mend(struct machine *m);
 void user_edit(struct machine *m);
+/* The daemon appends a line to an existing file. */
+void daemon_write(struct machine *m, enum path p);
 void user_open(struct machine *m);
 void user_close(struct machine *m);
 void user_order(struct machine *m, enum share_order order);

@@ -15,7 +15,9 @@ void require_same(struct machine *m, const struct tree *other, const char *what)
     each_path(p)
     {
         const struct entry *e = &m->files.at[p].entry;
-        require(p == AT_IGNORED || entry_equal(e, &other->at[p].entry) ||
+        const struct entry here = without_own_lines(e);
+        const struct entry there = without_own_lines(&other->at[p].entry);
+        require(p == AT_IGNORED || entry_equal(&here, &there) ||
                     is_packaged(m, p) ||
                     (other == &m->running && !entry_has_contents(e) &&
                      !entry_has_contents(&other->at[p].entry)),

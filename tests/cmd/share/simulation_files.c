@@ -39,7 +39,8 @@ void trace(const struct machine *m, const char *format, ...)
 static void trace_path(const struct machine *m, enum path p)
 {
     static const char *const kinds[] = {"none", "file", "directory", "link"};
-    static const char *const marks[] = {"", "typo", "local", "package", "part"};
+    static const char *const marks[] = {"",        "typo", "local",
+                                        "package", "own",  "part"};
     const struct tree *t = m != NULL ? &m->files : &sim.cluster.files;
     const struct entry *e = &t->at[p].entry;
     const struct text *text = text_of(e);
@@ -201,19 +202,33 @@ static struct bytes diff(const struct text *a, const struct text *b,
     return buf_bytes(to);
 }
 
-bool files_merge(void *arg, const struct share_path *p, struct entry *ret)
+struct entry without_own_lines(const struct entry *e)
 {
-    const struct text *base = text_of(&p->base), *local = text_of(&p->local);
-    const struct text *shared = text_of(&p->shared);
+    const struct text *all = text_of(e);
+    struct text t = {0};
+    for (size_t i = 0; i < all->count; i++) {
+        if (sim.lines[all->lines[i]].kind != LINE_OWN) {
+            t.lines[t.count++] = all->lines[i];
+        }
+    }
+    return t.count != all->count ? file_of(&t, e->mode) : *e;
+}
+
+bool files_merge(void *arg, struct merge_input in, struct entry *ret)
+{
+    const struct text *base = text_of(in.base), *local = text_of(in.local);
+    const struct text *shared = text_of(in.shared);
     scoped_buf old = {0}, first = {0}, second = {0}, merged = {0};
     scoped_buf first_diff = {0}, second_diff = {0};
     struct text t = {0};
     (void)arg;
     if (!merge_texts(render(base, &old),
                      (struct edited_text){render(shared, &first),
-                                          diff(base, shared, &first_diff)},
+                                          diff(base, shared, &first_diff),
+                                          false},
                      (struct edited_text){render(local, &second),
-                                          diff(base, local, &second_diff)},
+                                          diff(base, local, &second_diff),
+                                          in.local_yields},
                      &merged)) {
         return false;
     }

@@ -535,6 +535,51 @@ static void tell_of_restarts_on_a_standby(void)
     tell_of_a_standby();
 }
 
+/* --- a daemon's own writes --- */
+
+/* Users edit before and after them, and machines reboot. */
+static void tell_of_own_writes(void)
+{
+    uint16_t last = 0;
+    sim.keeps_own_writes = true;
+    for (size_t left = 8; left > 0; left--) {
+        const uint64_t loads = sim.loads;
+        daemon_write(pick_machine(), AT_A);
+        settle_in_agreement();
+        require(sim.loads == loads, "a daemon's write causes a reload");
+        if (pick(2) == 0) {
+            machine_power_off(pick_machine());
+            simulate(5 * SECOND_NS);
+        }
+        struct machine *editor = pick(4) == 0 ? NULL : pick_machine();
+        const uint16_t typo = pick(3) == 0 ? line_new(LINE_TYPO, 0) : 0;
+        last = pick(2) == 0 ? last : 0;
+        if (typo != 0) {
+            user_write(editor, AT_A, last, typo);
+            settle();
+        }
+        const uint16_t line = line_new(LINE_GOOD, 0);
+        user_write(editor, AT_A, typo != 0 ? typo : last, line);
+        simulate(SECOND_NS + pick_ms(9000));
+        daemon_write(pick_machine(), AT_A);
+        settle_in_agreement();
+        require_everywhere(AT_A, line, true);
+        last = line;
+    }
+    for (size_t i = 1; i <= sim.lines_count; i++) {
+        const struct machine *m = &sim.machines[sim.lines[i].suits];
+        require(sim.lines[i].kind != LINE_OWN ||
+                    text_has(text_of(&m->files.at[AT_A].entry), i),
+                "line %zu of a daemon is lost", i);
+    }
+}
+
+static void tell_of_own_writes_with_faults(void)
+{
+    sim.keeps_own_writes = true;
+    tell_of_edits();
+}
+
 /* --- running --- */
 
 static void begin(uint64_t seed, bool is_traced)
@@ -718,6 +763,16 @@ TEST(simulation, restarts_with_faults)
 TEST(simulation, restarts_on_a_standby)
 {
     run(tell_of_restarts_on_a_standby, 5);
+}
+
+TEST(simulation, own_writes)
+{
+    run(tell_of_own_writes, 20);
+}
+
+TEST(simulation, own_writes_with_faults)
+{
+    run(tell_of_own_writes_with_faults, 50);
 }
 
 TEST(simulation, appends_with_faults)

@@ -42,6 +42,7 @@ static void put(struct machine *m, enum path p, const struct entry *e)
         sim.lines[now->lines[i]].owners |= machine_bit(m);
     }
     m->is_edited = true;
+    m->writers[p] |= WRITER_OTHER;
     machine_wake(m);
 }
 
@@ -93,6 +94,19 @@ void user_write(struct machine *m, enum path p, size_t old, uint16_t line)
         }
         const struct entry now = with_line(e, old, line);
         put(m, p, &now);
+    }
+}
+
+void daemon_write(struct machine *m, enum path p)
+{
+    const struct entry *e = &m->files.at[p].entry;
+    if (e->kind == ENTRY_FILE && may_edit(m, p) &&
+        m->service == SERVICE_RUNNING) {
+        const struct entry now = with_line(e, 0, line_new(LINE_OWN, m->index));
+        trace(m, "has a file rewritten by its daemon");
+        tree_put(m, p, &now);
+        m->writers[p] |= WRITER_DAEMON;
+        machine_wake(m);
     }
 }
 
@@ -151,7 +165,9 @@ void user_edit(struct machine *m)
     const enum path p = pick_file(), folder = pick(2) == 0 ? AT_D : AT_D_E;
     const struct text *t = text_of(&tree_of(m)->at[p].entry);
     const size_t dice = sim.only_appends ? SIZE_MAX : pick(20);
-    if (dice < 2) {
+    if (sim.keeps_own_writes && m != NULL && pick(3) == 0) {
+        daemon_write(m, p);
+    } else if (dice < 2) {
         const size_t old = t->count > 0 ? t->lines[pick(t->count)] : 0;
         user_write(m, p, old, line_new(LINE_GOOD, 0));
     } else if (dice < 4) {
@@ -211,6 +227,7 @@ void user_order(struct machine *m, enum share_order order)
     if (!m->is_spared && (m->right != CLAIM_DENIED || order == ORDER_RESET)) {
         trace(m, "gets %s", order == ORDER_RESET ? "--reset" : "--publish");
         m->world.memory.order = order;
+        sim.has_orders = true;
         machine_wake(m);
     }
 }

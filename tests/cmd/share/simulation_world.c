@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "cmd/share/ledger_codec.h"
+#include "cmd/share/own_writes.h"
 #include "lib/base/fiber.h"
 #include "tests/cmd/share/simulation.h"
 
@@ -69,12 +70,16 @@ static void scan(struct machine *m)
         const struct node *n = &m->files.at[at];
         if (at != AT_IGNORED) {
             struct share_path *p = ledger_get(&w->ledger, path_key(at));
-            p->local = n->entry;
+            p->own.scanned = n->entry;
+            p->own.writers = sim.keeps_own_writes ? m->writers[at] : 0;
+            m->writers[at] = 0;
             p->changed_ns = n->stamp;
             p->is_open = n->is_open;
             p->hold = at == AT_B && m->has_held_file ? HOLD_LONG : HOLD_NONE;
         }
     }
+    w->facts.keeps_own_writes = sim.keeps_own_writes;
+    own_writes_hide(&w->ledger, &w->facts);
     w->facts.now_ns = sim.now_ns;
     w->facts.serial = m->serial;
     m->is_edited = false;
@@ -281,8 +286,9 @@ static bool has_same_files(const struct machine *m)
     bool has = true;
     each_path(p)
     {
-        has &= entry_equal(&m->running.at[p].entry, &m->files.at[p].entry) ||
-               (p == AT_B && m->has_held_file);
+        const struct entry read = without_own_lines(&m->running.at[p].entry);
+        const struct entry now = without_own_lines(&m->files.at[p].entry);
+        has &= entry_equal(&read, &now) || (p == AT_B && m->has_held_file);
     }
     return has;
 }
@@ -446,6 +452,8 @@ static void require_publishable(const struct machine *m, const struct step *s)
     for (size_t i = 0; i < t->count; i++) {
         require(sim.lines[t->lines[i]].kind != LINE_PARTIAL,
                 "machine %zu publishes an open file", m->index);
+        require(sim.lines[t->lines[i]].kind != LINE_OWN || sim.has_orders,
+                "machine %zu publishes its daemon's line", m->index);
     }
     if (!m->was_off) {
         require_survivable(m, &s->to, "publishes");
@@ -513,6 +521,10 @@ static void start_process(struct machine *m)
     require(m->saved.size == 0 ||
                 ledger_decode(buf_bytes(&m->saved), &sim.arena, &w->ledger),
             "the saved ledger cannot be read");
+    each_path(p)
+    {
+        m->writers[p] = WRITER_UNSEEN;
+    }
     m->is_dead = false;
 }
 

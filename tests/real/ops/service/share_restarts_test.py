@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""How a share restarts its daemons under a real systemd, and which ones. It needs what share_trial_test.py needs."""
+"""How a share treats its daemons under a real systemd: restarts, and their own writes.
+It needs what share_trial_test.py needs."""
 
 from harness import rig, tap
 from harness.tap import expect, expect_equal, test
@@ -125,6 +126,34 @@ def a_pattern_finds_the_instances_that_run_at_each_change(_):
         m.say("systemctl start part@b part@c")
         publish(m, "three")
         expect_equal(m.must("cat /run/part-[abc]").split(), "local one two three two three".split(), "the starts")
+
+
+@in_the_soak
+def what_the_daemon_writes_stays_on_its_machine(_):
+    """It appends what it gets through a pipe."""
+    writer = ("[Service]\nExecStartPre=sh -c 'head -n 1 /etc/app/conf >>/run/loads; test -p /run/say || mkfifo /run/say'\n"
+              "ExecStart=sh -c 'while read -r line; do echo \"$line\" >>/etc/app/conf; done <>/run/say'\n")
+    with cluster(2, share="") as ms:
+        share(ms, writer + ENABLED, "OWN_WRITES=local")
+        primary, replica = ms
+        replica.say("echo replica >/run/say")
+        replica.eventually("grep replica /etc/app/conf")
+        for editor, value in (primary, "one"), (replica, "two"), (primary, "three"):
+            editor.say("keelfs share app --publish --yes && sed -i '1c %s' /etc/app/conf" % value)
+            all_run(ms, value)
+            expect_equal([m.must("cat /etc/app/conf") for m in ms], [value, value + "\nreplica"], "the files")
+            if value == "two":
+                replica.reboot()
+                replica.runs(value)
+                replica.eventually("keelfs share app --publish --yes")
+        expect_equal(primary.loads()[-4:], "local one two three".split(), "the primary's starts")
+
+        tap.note("=== nobody has seen who wrote this")
+        replica.say("keelfs share app --publish --yes && systemctl stop keelfs-share@app && echo unseen >/run/say")
+        replica.eventually("grep unseen /etc/app/conf")
+        replica.say("systemctl start keelfs-share@app")
+        replica.follow(replica.reports("share_conflict")["fix"], "keelfs share app --reset")
+        expect_equal([m.must("cat /etc/app/conf") for m in ms], ["three", "three\nreplica"], "the files")
 
 
 if __name__ == "__main__":
