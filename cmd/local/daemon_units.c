@@ -111,3 +111,8 @@ bool daemon_is_elected(const char *root, const struct unit *unit)
     return daemon_stands_by(root, unit) ||
            election_has(root, unit, "keelfs-leader", "/held");
 }
+
+bool daemon_has_failed_as_leader(const char *root, const struct unit *unit)
+{
+    return election_has(root, unit, "keelfs-leader", "/failures");
+}

@@ -17,5 +17,8 @@ void daemons_add(struct buf *list, const struct unit *unit);
 /* Whether keelfs-leader@ decides where this unit runs. `root` is usually "". */
 bool daemon_is_elected(const char *root, const struct unit *unit);
 bool daemon_stands_by(const char *root, const struct unit *unit);
+/* Whether its election has stopped it for a failure, and it has not run well
+ * here since. */
+bool daemon_has_failed_as_leader(const char *root, const struct unit *unit);
 
 #endif

@@ -19,7 +19,6 @@ struct reload {
     struct arena arena;
     struct units before; /* the daemons before the last reload */
     struct buf watched;  /* those that must survive it, each with a NUL */
-    bool is_elected;     /* one of those */
     /* Until then, an exit without an error is put down to the reload. */
     int64_t blamed_ns;
 };

@@ -4,7 +4,7 @@ It needs what share_trial_test.py needs."""
 
 from harness import rig, tap
 from harness.tap import expect, expect_equal, test
-from share_site import ENABLED, SERVICE, all_run, cluster, expect_held_back
+from share_site import ENABLED, SERVICE, all_run, cluster, expect_held_back, first_to_load
 
 in_the_soak = test(limit=600, soak="boots machines, and waits for trials")
 
@@ -126,6 +126,22 @@ def a_pattern_finds_the_instances_that_run_at_each_change(_):
         m.say("systemctl start part@b part@c")
         publish(m, "three")
         expect_equal(m.must("cat /run/part-[abc]").split(), "local one two three two three".split(), "the starts")
+
+
+@in_the_soak
+def a_handover_during_a_trial_is_no_failure_but_a_typo_is(_):
+    with cluster(2, share="systemctl -q disable --now app && rm /run/loads && keelfs share app && "
+                          "systemctl -q enable --now keelfs-leader@app") as ms:
+        leader, (standby,) = first_to_load(ms, "local")
+        leader.runs("local")
+        leader.say("echo one >/etc/app/conf; until grep -q one /run/loads; do sleep 0.1; done; sleep 1; "
+                   "systemctl restart keelfs-leader@app")
+        standby.runs("one")
+        standby.say("keelfs share app --publish --yes")
+        leader.is_well()
+        standby.edit("typo")
+        leader.reports("share_held_back")
+        leader.must("! grep typo /etc/app/conf /cluster/etc/app/conf")
 
 
 @in_the_soak
