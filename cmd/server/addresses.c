@@ -17,10 +17,18 @@ static void report(const char *address, const char *why)
     }
 }
 
+static void report_move(const char *address, const char *ip)
+{
+    log_info("now listening on %s, which has moved to %s", address, ip);
+}
+
 void addresses_allow_waiting(struct loop *l, const struct server_options *o)
 {
     if (o->mounts_count > 0) {
         listeners_allow_waiting(l, report);
+    }
+    if (o->pki_dir[0] != '\0') {
+        listeners_follow_names(l, report_move);
     }
 }
 

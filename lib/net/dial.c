@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "lib/net/loop_internal.h"
+#include "lib/net/routes.h"
 
 /* The most concurrent lookups among the dials that share dial.lookups. */
 #define LOOKUPS_MAX 2
@@ -218,6 +219,10 @@ void dial_start_at(struct dial *d, const union peer_socket_address *to)
 void dial_start(struct dial *d, const struct peer_address *to)
 {
     union peer_socket_address numeric;
+    struct peer_address routed;
+    if (!d->is_direct && routes_find(to, &routed)) {
+        to = &routed;
+    }
     d->next = 0;
     d->error = 0;
     d->tried[0] = '\0';

@@ -24,6 +24,7 @@ struct dial {
     /* Points to a count of running lookups, which several dials share to limit
      * their total. May be NULL. */
     size_t *lookups;
+    bool is_direct; /* dial_start() ignores the routes (routes.h) */
 
     enum dial_state state;
     int error;        /* errno from the last address tried; 0: see `why` */

@@ -20,14 +20,17 @@
  * available yet. */
 #define LOOKUP_MS 1000
 #define RETRY_NS  INT64_C(500000000)
+/* The interval between lookups of a name that a listener follows. */
+#define FOLLOW_NS INT64_C(4000000000)
 
-/* The state of a listener that has no socket yet. */
+/* The state of a listener that has no socket yet, or follows a name. */
 struct waiting {
     struct loop *loop;
     struct peer_address address;
     struct lookup *lookup; /* the running name lookup, or NULL */
     struct loop_timer *retry;
     struct fault why;
+    bool follows;
 };
 
 struct listener {
@@ -37,7 +40,7 @@ struct listener {
     int fd;
     struct loop_poll *poll; /* polls the socket; NULL if it is closed */
     struct loop_timer *pause;
-    struct waiting *waiting; /* NULL once the listener has its socket */
+    struct waiting *waiting; /* NULL once the listener has its last socket */
     bool is_accepting;
 };
 
@@ -286,7 +289,44 @@ static bool resolve(struct waiting *w, int64_t wait_ms,
     }
     lookup_free(w->lookup);
     w->lookup = NULL;
+    if (st == ST_OK && w->follows &&
+        lookup_is_placeholder(w->address.host, ret)) {
+        ret->v4.sin_addr.s_addr = INADDR_ANY;
+    }
     return st == ST_OK;
+}
+
+/* The old socket may overlap the new one, so it is closed first. It stays while
+ * the name has no address of this machine. */
+static void follow(struct listener *l)
+{
+    struct waiting *w = l->waiting;
+    union peer_socket_address at;
+    char old[NI_MAXHOST], ip[NI_MAXHOST];
+    if (!resolve(w, 0, &at)) {
+        return;
+    }
+    lookup_write_ip(&l->options.at, old);
+    lookup_write_ip(&at, ip);
+    if (strcmp(old, ip) == 0 || peer_address_is_missing(&at)) {
+        return;
+    }
+    close_socket(l);
+    l->options.at = at;
+    l->fd = open_socket(w->loop, &l->options, &l->port);
+    if (l->fd >= 0) {
+        l->poll = loop_poll_start(w->loop, l->fd, accept_some, l);
+        w->loop->report_move(w->address.text, ip);
+    } else { /* This call only sets the message in w->why. */
+        (void)cannot_listen(&w->address, errno, &w->why);
+    }
+}
+
+static void report_state(const struct waiting *w, const char *why)
+{
+    if (w->loop->report_listener != NULL) {
+        w->loop->report_listener(w->address.text, why);
+    }
 }
 
 static void retry(void *arg)
@@ -294,21 +334,38 @@ static void retry(void *arg)
     struct listener *l = arg;
     struct waiting *w = l->waiting;
     const struct fault before = w->why;
+    if (l->poll != NULL) {
+        follow(l);
+        const bool is_idle = l->poll != NULL && w->lookup == NULL;
+        loop_timer_at(w->retry,
+                      loop_now_ns() + (is_idle ? FOLLOW_NS : RETRY_NS));
+        return;
+    }
+    loop_timer_at(w->retry, loop_now_ns() + RETRY_NS);
     if (resolve(w, 0, &l->options.at)) {
         l->fd = open_socket(w->loop, &l->options, &l->port);
         if (l->fd >= 0) {
             l->poll = loop_poll_start(w->loop, l->fd, accept_some, l);
-            w->loop->report_listener(w->address.text, NULL);
-            stop_waiting(l);
+            report_state(w, NULL);
+            if (!w->follows) {
+                stop_waiting(l);
+            }
             return;
         }
         /* This call only sets the message in w->why. */
         (void)cannot_listen(&w->address, errno, &w->why);
     }
     if (strcmp(before.text, w->why.text) != 0) {
-        w->loop->report_listener(w->address.text, w->why.text);
+        report_state(w, w->why.text);
     }
-    loop_timer_at(w->retry, loop_now_ns() + RETRY_NS);
+}
+
+static void start_waiting(struct listener *l, const struct waiting *w)
+{
+    l->waiting = xmalloc(sizeof *w);
+    *l->waiting = *w;
+    l->waiting->retry = loop_timer_new(w->loop, retry, l);
+    loop_timer_at(l->waiting->retry, loop_now_ns() + RETRY_NS);
 }
 
 enum status listener_open_address(struct loop *loop,
@@ -327,26 +384,32 @@ enum status listener_open_address(struct loop *loop,
                           strtol(address->port, NULL, 10) != 0;
     /* Resolve "localhost" synchronously, because it needs no name server. */
     const bool blocks = !may_wait || strcmp(address->host, "localhost") == 0;
+    w.follows = loop->report_move != NULL &&
+                strtol(address->port, NULL, 10) != 0 &&
+                strcmp(address->host, "localhost") != 0 &&
+                !peer_address_is_numeric(address, &o.at);
     const enum status st =
         blocks ? peer_address_lookup(loop, address, &o.at, reterr) : ST_OK;
     if (st != ST_OK) {
         return st;
     }
+    if (blocks && w.follows && lookup_is_placeholder(address->host, &o.at)) {
+        o.at.v4.sin_addr.s_addr = INADDR_ANY;
+    }
     peer_why(&w.why, "cannot listen on %s: the name server has not responded",
              address->text);
     if (blocks || resolve(&w, LOOKUP_MS, &o.at)) {
         const int error = listener_open(loop, &o, all, ret_port);
+        if (error == 0 && w.follows) {
+            start_waiting(container_of(all->prev, struct listener, link), &w);
+        }
         if (error != EADDRNOTAVAIL || !may_wait) {
             return error == 0 ? ST_OK : cannot_listen(address, error, reterr);
         }
         /* This call only sets the message in w.why. */
         (void)cannot_listen(address, error, &w.why);
     }
-    struct listener *l = add_listener(loop, &o, all);
-    w.retry = loop_timer_new(loop, retry, l);
-    loop_timer_at(w.retry, loop_now_ns() + RETRY_NS);
-    l->waiting = xmalloc(sizeof w);
-    *l->waiting = w;
+    start_waiting(add_listener(loop, &o, all), &w);
     *ret_port = 0;
     loop->report_listener(address->text, w.why.text);
     return ST_OK;
@@ -357,6 +420,13 @@ void listeners_allow_waiting(struct loop *loop, listener_report *report)
     loop->report_listener = report;
 }
 
+void listeners_follow_names(struct loop *loop,
+                            void (*report_move)(const char *address,
+                                                const char *ip))
+{
+    loop->report_move = report_move;
+}
+
 void listeners_each_waiting(const struct loop *loop,
                             void (*visit)(void *arg, const char *why),
                             void *arg)
@@ -364,7 +434,7 @@ void listeners_each_waiting(const struct loop *loop,
     list_each (link, &loop->listeners) {
         const struct listener *l =
             container_of(link, struct listener, loop_link);
-        if (l->waiting != NULL) {
+        if (l->waiting != NULL && l->poll == NULL) {
             visit(arg, l->waiting->why.text);
         }
     }
@@ -375,10 +445,8 @@ void listeners_each_waiting(const struct loop *loop,
 /* Returns false unless the listener has a socket at an IP address. */
 static bool host_of(const struct listener *l, char ret[NI_MAXHOST])
 {
-    const union peer_socket_address *at = &l->options.at;
-    return l->poll != NULL && at->any.sa_family != AF_UNIX &&
-           getnameinfo(&at->any, peer_address_size(at), ret, NI_MAXHOST, NULL,
-                       0, NI_NUMERICHOST) == 0;
+    lookup_write_ip(&l->options.at, ret);
+    return l->poll != NULL && ret[0] != '\0';
 }
 
 static const struct listener *first_at(const struct loop *loop,

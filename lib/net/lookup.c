@@ -9,6 +9,7 @@
 #include <time.h>
 
 #include "lib/base/must.h"
+#include "lib/net/interfaces.h"
 
 struct lookup {
     atomic_int references; /* one for the owner and one for the thread */
@@ -85,4 +86,39 @@ void lookup_free(struct lookup *l)
         must(sem_destroy(&l->ended) == 0);
         free(l);
     }
+}
+
+enum status lookup_now(const struct peer_address *address, int64_t wait_ms,
+                       union peer_socket_address *ret, struct fault *reterr)
+{
+    if (peer_address_is_numeric(address, ret)) {
+        return ST_OK;
+    }
+    struct lookup *l = lookup_start(address);
+    const enum status st =
+        lookup_wait(l, wait_ms)
+            ? lookup_result(l, ret, reterr)
+            : fault_set(
+                  reterr, ST_TIMEOUT,
+                  "cannot resolve '%s': the name server has not responded",
+                  address->host);
+    lookup_free(l);
+    return st;
+}
+
+void lookup_write_ip(const union peer_socket_address *at, char ret[NI_MAXHOST])
+{
+    if (at->any.sa_family == AF_UNIX ||
+        getnameinfo(&at->any, peer_address_size(at), ret, NI_MAXHOST, NULL, 0,
+                    NI_NUMERICHOST) != 0) {
+        ret[0] = '\0';
+    }
+}
+
+bool lookup_is_placeholder(const char *host,
+                           const union peer_socket_address *at)
+{
+    char ip[NI_MAXHOST];
+    lookup_write_ip(at, ip);
+    return strcmp(ip, DEBIAN_OWN_ADDRESS) == 0 && strcmp(host, ip) != 0;
 }

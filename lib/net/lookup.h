@@ -19,4 +19,14 @@ enum status lookup_result(const struct lookup *l,
 /* Does not wait for the thread.  Accepts NULL. */
 void lookup_free(struct lookup *l);
 
+/* Runs a whole lookup, unless the address is numeric. */
+enum status lookup_now(const struct peer_address *address, int64_t wait_ms,
+                       union peer_socket_address *ret,
+                       struct fault *reterr) MUST_USE;
+/* Writes the IP address without its port, or "". */
+void lookup_write_ip(const union peer_socket_address *at, char ret[NI_MAXHOST]);
+/* Whether `at`, to which `host` resolves, only stands for "this machine". */
+bool lookup_is_placeholder(const char *host,
+                           const union peer_socket_address *at);
+
 #endif

@@ -7,6 +7,7 @@
 
 #include "lib/net/connection.h"
 #include "lib/net/peer/peer_frame.h"
+#include "lib/net/routes.h"
 
 struct asking {
     const struct peer_address *whom;
@@ -208,15 +209,17 @@ static enum status ask_one(const struct peer_address *whom,
                            struct fault *reterr)
 {
     union peer_socket_address at;
-    if (peer_address_is_numeric(whom, &at)) {
+    struct peer_address dialed = *whom;
+    (void)routes_find(whom, &dialed);
+    if (peer_address_is_numeric(&dialed, &at)) {
         return ask_at(whom, &at, question, timeout_ms, tls, ret, reterr);
     }
     const struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
     struct addrinfo *list = NULL;
-    const int unknown = getaddrinfo(whom->host, whom->port, &hints, &list);
+    const int unknown = getaddrinfo(dialed.host, dialed.port, &hints, &list);
     if (unknown != 0) {
         return fault_set(reterr, ST_NOT_FOUND, "cannot resolve %s: %s",
-                         whom->host, gai_strerror(unknown));
+                         dialed.host, gai_strerror(unknown));
     }
     enum status st = ST_NOT_FOUND;
     for (const struct addrinfo *i = list; i != NULL && st != ST_OK;
