@@ -45,12 +45,13 @@ struct machine_row {
      * sent no report, `report` is empty and `failure` gives the reason. */
     struct buf report;
     const char *failure;
-    enum tls_cause tls_cause; /* of that failure */
-    bool has_responded;       /* if only with an error */
-    bool is_new;              /* the member has not published its name yet */
-    bool seems_outdated;      /* by the way that it refuses another member */
-    const char *services;     /* see service_report.h */
-    const char *peer_address; /* "" if unknown */
+    enum tls_cause tls_cause;    /* of that failure */
+    bool has_responded;          /* if only with an error */
+    bool is_new;                 /* the member has not published its name yet */
+    bool seems_outdated;         /* by the way that it refuses another member */
+    const char *services;        /* see service_report.h */
+    const char *peer_address;    /* "" if unknown */
+    const char *private_address; /* on which it listens behind NAT, or "" */
     /* The responding members that have no connection to it, or "". */
     const char *unconnected;
     uint64_t

@@ -13,7 +13,8 @@
 /* The problems that an election or a reload can cause for a moment. */
 static const char passing_codes[] =
     "member_cut_off,member_behind,member_unreachable,member_not_serving,"
-    "link_blocked,endpoint_failed,second_leader,second_cluster";
+    "link_blocked,address_unusable,endpoint_failed,second_leader,second_"
+    "cluster";
 
 /* Whether the member lacks a write that another had at the first look. */
 static bool lags(const struct overview *o, const struct machine_row *m)

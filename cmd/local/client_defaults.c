@@ -8,6 +8,7 @@
 #include "cmd/ctl/message.h"
 #include "cmd/ctl/tls.h"
 #include "cmd/local/local_machine.h"
+#include "lib/net/routes.h"
 
 static bool uses_machine_certificate;
 
@@ -31,6 +32,7 @@ static void use_pki_dir(struct args *a, const char *dir)
     if (dir[0] != '/') {
         ctl_fail(CTL_BAD_ARGS, "--pki-dir must be an absolute path");
     }
+    routes_use(dir);
     for (size_t i = 0; i < count_of(flags); i++) {
         ctl_check(args_set(a, flags[i][0], path_join(dir, flags[i][1], path),
                            "--pki-dir", &why),

@@ -8,12 +8,14 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "admin/enroll/route_search.h"
 #include "cmd/common/container.h"
 #include "cmd/ctl/advice.h"
 #include "cmd/ctl/message.h"
 #include "lib/base/dir.h"
 #include "lib/base/file.h"
 #include "lib/base/text.h"
+#include "lib/net/routes.h"
 
 #define LOCAL_TIMEOUT_MS 30000
 
@@ -48,6 +50,7 @@ void machine_open(struct machine *m)
     (void)path_join(m->root, "etc/keelfs/pki", m->pki);
     (void)path_join(m->root, "var/lib/keelfs", m->data);
     use_state_dir(m);
+    routes_use_by_default(m->pki);
     m->is_member = file_exists(m->etc, MEMBER_SETTINGS);
     m->is_mount = file_exists(m->etc, MOUNT_SETTINGS);
     m->has_systemd = file_exists(m->root, "run/systemd/system");
@@ -157,6 +160,15 @@ void machine_read_address(const char *word, struct buf *to)
     }
 }
 
+static bool write_own_address(const struct buf *settings, struct buf *to)
+{
+    const char *urls = fields_get(settings, "ETCD_INITIAL_ADVERTISE_PEER_URLS");
+    return route_write_private(
+               urls, fields_get(settings, "ETCD_LISTEN_PEER_URLS"),
+               fields_get(settings, "ETCD_LISTEN_CLIENT_URLS"), to) ||
+           pki_write_enrollment(urls, to);
+}
+
 enum status machine_request(const struct machine *m, const char *operation,
                             const struct buf *request, struct buf *response,
                             struct fault *reterr)
@@ -172,9 +184,7 @@ enum status machine_request(const struct machine *m, const char *operation,
                  "join': run this command as root on a member that was");
     }
     if (!settings_read(m, SETTINGS_EFFECTIVE, &settings) ||
-        !pki_write_enrollment(
-            fields_get(&settings, "ETCD_INITIAL_ADVERTISE_PEER_URLS"),
-            &address)) {
+        !write_own_address(&settings, &address)) {
         ctl_fail(CTL_ERROR,
                  "cannot read this member's address from '%s/%s': run this "
                  "command as root on a member that was set up with 'keelfs "

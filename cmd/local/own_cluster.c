@@ -7,6 +7,7 @@
 #include "cmd/ctl/rpc.h"
 #include "cmd/local/local_machine.h"
 #include "lib/base/text.h"
+#include "lib/net/routes.h"
 
 /* To `keelfs status`, this exit status means that nothing was checked. */
 #define REFUSED CTL_BAD_INPUT
@@ -23,6 +24,10 @@ static void list_own_endpoints(const struct machine *m, struct buf *to)
     buf_puts(to, fields_get(&settings, "ETCD_ADVERTISE_CLIENT_URLS"));
     if (file_read(m->pki, PKI_ENDPOINTS, &listed, NULL) == ST_OK) {
         buf_printf(to, ",%s", buf_text(&listed));
+    }
+    /* Behind NAT, the client settings have the private address. */
+    if (m->is_member && file_exists(m->pki, ROUTES_FILE)) {
+        buf_printf(to, ",%s", fields_get(&settings, "ETCD_LISTEN_CLIENT_URLS"));
     }
 }
 

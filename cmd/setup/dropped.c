@@ -50,8 +50,13 @@ static void add_member_choices(const struct machine *m,
     struct fault why;
     if (peer_address_parse(fields_get(settings, "ETCD_ADVERTISE_CLIENT_URLS"),
                            &url, &why) == ST_OK) {
-        /* An IP address is detected again, and may have changed by then. */
-        if (!peer_address_is_numeric(&url, &unused)) {
+        /* The machine's own IP address is detected again, and may have changed
+         * by then. */
+        struct member_address own;
+        int64_t port;
+        const bool is_public = address_read_settings(settings, &own, &port) &&
+                               address_is_translated(&own);
+        if (is_public || !peer_address_is_numeric(&url, &unused)) {
             fields_set(to, "--address", url.host);
         }
         add(to, "--port", url.port, "2379");

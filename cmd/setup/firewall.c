@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "admin/status/address_fault.h"
 #include "admin/status/ports.h"
 #include "cmd/common/progress.h"
 #include "cmd/ctl/message.h"
@@ -10,6 +11,10 @@
 #include "lib/pki/records.h"
 
 #define REQUEST_MS 5000
+
+#define MOVE_MEMBER                                                            \
+    "run 'keelfs move --address' on that member with an address that this "    \
+    "machine can reach, such as its public one"
 
 void firewall_init(struct firewall *f, const struct provision *i,
                    const char *contact)
@@ -41,25 +46,49 @@ static bool begin_warning(struct firewall *f, const char *address)
     return true;
 }
 
-static void name_outgoing(struct firewall *f, const struct member_ports *m)
+/* Returns false if the address cannot be why all its ports fail. */
+static bool name_unusable(struct firewall *f, const char *address,
+                          const char *members)
+{
+    const char *fault = address_fault(address, members);
+    if (fault == NULL) {
+        return false;
+    }
+    peer_why(&f->unusable, "a member advertises %s, and %s", address, fault);
+    if (begin_warning(f, address)) {
+        ctl_warn("%s: " MOVE_MEMBER, f->unusable.text);
+    }
+    return true;
+}
+
+static void name_outgoing(struct firewall *f, const struct member_ports *m,
+                          const char *members)
 {
     const enum port_kind needed =
         f->provision->is_member ? PORT_PEER : PORT_CLIENT;
     const bool is_running = ports_count_open(m) > 0;
     /* A member that is still joining has published no client URL. */
     const bool has_started = m->of[PORT_CLIENT].address[0] != '\0';
+    f->running += is_running;
+    f->tested += has_started;
+    f->usable += has_started && m->of[needed].failure[0] == '\0';
+    if (has_started && !is_running &&
+        name_unusable(f, m->of[PORT_JOIN].address, members)) {
+        return;
+    }
     for (enum port_kind kind = 0; has_started && kind < PORT_KINDS; kind++) {
         const struct port *p = &m->of[kind];
         if (p->failure[0] == '\0' || (!is_running && kind != needed)) {
             continue;
         }
+        const struct peer_address dialed = address_dialed(p->address);
         if (kind == needed && is_running) {
-            (void)snprintf(f->needed, sizeof f->needed, "%s", p->address);
+            (void)snprintf(f->needed, sizeof f->needed, "%s", dialed.text);
         }
         if (begin_warning(f, p->address)) {
             ctl_warn(
                 "this machine cannot connect to %s, a member's %s (%s): %s",
-                p->address, port_kind_text(kind), p->failure,
+                dialed.text, port_kind_text(kind), p->failure,
                 is_running ? "open that TCP port in the firewalls of both sides"
                            : "start that member, or open its three TCP ports");
         }
@@ -69,7 +98,7 @@ static void name_outgoing(struct firewall *f, const struct member_ports *m)
 void firewall_check_outgoing(struct firewall *f)
 {
     const char *pki = f->provision->machine.pki;
-    scoped_buf members = {0}, client_urls = {0};
+    scoped_buf members = {0}, client_urls = {0}, others = {0};
     struct member_ports *all = NULL;
     size_t count = 0;
     if (f->contact == NULL ||
@@ -82,6 +111,7 @@ void firewall_check_outgoing(struct firewall *f)
         if (strcmp(address, buf_text(&f->own)) == 0) {
             continue;
         }
+        buf_printf(&others, "%s,", address);
         all = xrealloc(all, (count + 1) * sizeof *all);
         all[count] = ports_of(address, buf_text(&client_urls));
         if (!f->provision->is_member) {
@@ -90,11 +120,69 @@ void firewall_check_outgoing(struct firewall *f)
         count++;
     }
     ports_probe(all, count);
-    f->needed[0] = '\0';
+    f->needed[0] = f->unusable.text[0] = '\0';
+    f->running = f->usable = f->tested = 0;
     for (size_t i = 0; i < count; i++) {
-        name_outgoing(f, &all[i]);
+        name_outgoing(f, &all[i], buf_text(&others));
     }
     free(all);
+}
+
+void firewall_fail_if_blocked(struct firewall *f)
+{
+    firewall_check_outgoing(f);
+    if (f->needed[0] != '\0') {
+        ctl_fail(CTL_ERROR,
+                 "this machine cannot connect to %s: open that TCP port on "
+                 "every member, then run this command again",
+                 f->needed);
+    }
+    if (f->unusable.text[0] != '\0' &&
+        (f->provision->is_member || f->usable == 0)) {
+        ctl_fail(CTL_ERROR, "%s: " MOVE_MEMBER ", then run this command again",
+                 f->unusable.text);
+    }
+}
+
+static bool is_unmountable(const struct firewall *f)
+{
+    const bool may_wait = f->provision->machine.is_mount && f->running == 0 &&
+                          f->unusable.text[0] == '\0';
+    return !f->provision->is_member && f->tested > 0 && f->usable == 0 &&
+           !may_wait;
+}
+
+void firewall_fail_if_unmountable(struct firewall *f)
+{
+    if (is_unmountable(f)) {
+        firewall_check_outgoing(f);
+    }
+    if (is_unmountable(f)) {
+        firewall_fail_if_blocked(f);
+        ctl_fail(CTL_ERROR, "this machine cannot mount the cluster, because no "
+                            "member responds: run this command again");
+    }
+}
+
+static void name_incoming(struct firewall *f, const char *address,
+                          const char *failure)
+{
+    const struct peer_address dialed = address_dialed(address);
+    if (strcmp(dialed.text, address) != 0) {
+        ctl_warn("the members cannot connect to this machine at %s (%s), which "
+                 "it advertises: forward that TCP port to %s, or correct the "
+                 "address with 'keelfs move --address'",
+                 address, failure, dialed.text);
+    } else if (address_is_private_for(address, f->contact)) {
+        ctl_warn("the members cannot connect to this machine at %s (%s), which "
+                 "is a private address: if this machine is behind NAT, run "
+                 "'keelfs move --address' with its public one",
+                 address, failure);
+    } else {
+        ctl_warn("the members cannot connect to this machine at %s (%s): "
+                 "open that TCP port in the firewalls of both sides",
+                 address, failure);
+    }
 }
 
 void firewall_check_incoming(struct firewall *f, bool listens)
@@ -117,9 +205,7 @@ void firewall_check_incoming(struct firewall *f, bool listens)
     registry_each (field, &closed) {
         char *address = strndup(field, strcspn(field, "="));
         if (begin_warning(f, address)) {
-            ctl_warn("the members cannot connect to this machine at %s (%s): "
-                     "open that TCP port in the firewalls of both sides",
-                     address, fields_get(&closed, address));
+            name_incoming(f, address, fields_get(&closed, address));
         }
         free(address);
     }
@@ -130,7 +216,7 @@ void firewall_explain_silence(struct firewall *f)
     const struct member_ports own = ports_of(buf_text(&f->own), "");
     const char *address = own.of[PORT_PEER].address;
     if (f->contact != NULL && f->needed[0] == '\0' &&
-        begin_warning(f, address)) {
+        f->unusable.text[0] == '\0' && begin_warning(f, address)) {
         (void)fprintf(stderr,
                       "Still waiting for the cluster's data. A large store "
                       "takes time; otherwise, check that every member can "

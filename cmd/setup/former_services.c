@@ -59,7 +59,9 @@ static void print_member(const struct provision *i, const char *line,
     char *report = arena_text(&arena, bytes_of(line));
     const char *name = strsep(&report, " "), *url = strsep(&report, " ");
     init_make_token(&i->machine, token_ttl_s, &token);
-    pki_write_address(i->host, i->port + 2, &command);
+    scoped_buf contacts = {0}, shares = {0};
+    address_write_contacts(&i->address, i->port, &contacts);
+    quote_shell_word(&command, buf_text(&contacts));
     buf_printf(&command, " %s --name %s", buf_text(&token), name);
     if (peer_address_parse(url, &at, &why) == ST_OK) {
         const long port = strtol(at.port, NULL, 10) - 1;
@@ -69,10 +71,13 @@ static void print_member(const struct provision *i, const char *line,
             buf_printf(&command, " --port %ld", port);
         }
     }
-    /* `leave` disables only the shares, and keeps their settings. They get
-     * lines of their own, because flags are appended to that of `join`. */
-    put_commands(&command, report, "share",
-                 "\n  systemctl enable --now keelfs-share@", "");
+    /* `leave` disables only the shares, and keeps their settings. They get a
+     * line of their own, because flags are appended to that of `join`. */
+    put_commands(&shares, report, "share", " keelfs-share@", "");
+    if (shares.size > 0) {
+        buf_printf(&command, "\n  test $? = 0 && systemctl enable --now%s",
+                   buf_text(&shares));
+    }
     (void)printf("\nOn %s:\n  keelfs leave --force\n  keelfs join %s\n", name,
                  buf_text(&command));
 }

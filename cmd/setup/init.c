@@ -3,10 +3,7 @@
 
 #include "cmd/setup/init.h"
 
-#include <ifaddrs.h>
 #include <inttypes.h>
-#include <net/if.h>
-#include <netdb.h>
 #include <stdio.h>
 
 #include "cmd/ctl/commands.h"
@@ -22,45 +19,6 @@ const struct ctl_flag ctl_init_flags[] = {
     {0},
 };
 
-static bool has_default_route(const char *interface)
-{
-    scoped_buf routes = {0}, line = {0};
-    buf_printf(&line, "\n%s\t00000000\t", interface);
-    /* Of a table that is too long, this keeps the start, which has the default
-     * routes. */
-    (void)!file_read("/proc/net", "route", &routes, NULL);
-    return strstr(buf_text(&routes), buf_text(&line)) != NULL;
-}
-
-/* Finds the IPv4 address of the default route's interface, or else the
- * machine's only IPv4 address. */
-void init_detect_address(char ret[NI_MAXHOST])
-{
-    struct ifaddrs *all = NULL;
-    size_t count = 0;
-    /* On failure the list stays empty, which is reported below. */
-    (void)getifaddrs(&all);
-    for (const struct ifaddrs *i = all; i != NULL; i = i->ifa_next) {
-        if (i->ifa_addr == NULL || i->ifa_addr->sa_family != AF_INET ||
-            (i->ifa_flags & (IFF_UP | IFF_LOOPBACK)) != IFF_UP ||
-            getnameinfo(i->ifa_addr, sizeof(struct sockaddr_in), ret,
-                        NI_MAXHOST, NULL, 0, NI_NUMERICHOST) != 0) {
-            continue;
-        }
-        count++;
-        if (has_default_route(i->ifa_name)) {
-            count = 1;
-            break;
-        }
-    }
-    freeifaddrs(all);
-    if (count != 1) {
-        ctl_fail(CTL_BAD_ARGS,
-                 "cannot detect the address at which other machines can reach "
-                 "this machine: set it with --address");
-    }
-}
-
 void init_install(const struct provision *i, struct bytes key,
                   const struct pki_ca *ca, int64_t lifetime_s)
 {
@@ -75,7 +33,7 @@ void init_install(const struct provision *i, struct bytes key,
     ctl_check(pki_issue(ca,
                         &(struct pki_subject){.name = buf_text(&user),
                                               .key = public_key,
-                                              .hosts = i->host,
+                                              .hosts = i->address.host,
                                               .lifetime_s = lifetime_s},
                         &text, &why),
               &why);
@@ -88,23 +46,25 @@ void init_install(const struct provision *i, struct bytes key,
     fields_set(&grant, PKI_TRUSTED, buf_text(&text));
     buf_clear(&text);
     buf_printf(&text, "%s=https://", i->name);
-    pki_write_address(i->host, i->port + 1, &text);
+    pki_write_address(i->address.host, i->port + 1, &text);
     fields_set(&grant, "cluster", buf_text(&text));
     fields_set(&grant, "name", i->name);
     fields_set_number(&grant, "lifetime", lifetime_s);
     provision_finish(i, &grant, true);
 }
 
-static void create(const struct provision *i, int64_t lifetime_s)
+static void create(struct provision *i, int64_t lifetime_s)
 {
     scoped_buf key = {0};
+    address_choose(&i->address, "");
     provision_begin(i, &key);
     provision_check_ports(i);
     struct pki_ca *ca = pki_ca_new(NULL, 1);
     const struct pki_recovery_key recovery = recovery_key_install(&i->machine);
     init_install(i, buf_bytes(&key), ca, lifetime_s);
     (void)printf("Created a cluster whose first member is '%s' at %s.\n",
-                 i->name, i->host);
+                 i->name, i->address.host);
+    address_print_forwarding(&i->address, i->port);
     (void)printf("Before other machines join, open TCP ports %" PRId64
                  " to %" PRId64 " on every member.\n",
                  i->port, i->port + 2);
@@ -160,6 +120,12 @@ void init_print_tokens(const struct machine *m, const struct args *a)
     (void)pki_write_enrollment(
         fields_get(&text, "ETCD_INITIAL_ADVERTISE_PEER_URLS"), &address);
     result_text("address", buf_text(&address));
+    struct member_address own;
+    int64_t port;
+    if (address_read_settings(&text, &own, &port)) {
+        buf_clear(&address);
+        address_write_contacts(&own, port, &address);
+    }
     result_open_array("tokens");
     for (int64_t n = 0; n < args_int(a, "tokens"); n++) {
         init_make_token(m, args_ms(a, "ttl") / 1000, &text);
@@ -198,7 +164,6 @@ void init_check_flags(const struct args *a)
 
 int ctl_init(const struct args *a)
 {
-    char host[NI_MAXHOST];
     struct provision i;
     scoped_buf settings = {0};
     if (a->words_count > 0) {
@@ -225,10 +190,6 @@ int ctl_init(const struct args *a)
                             "nothing was changed; only if you mean to take it "
                             "out of that cluster, run 'keelfs leave' first");
     } else {
-        if (i.host[0] == '\0') {
-            init_detect_address(host);
-            i.host = host;
-        }
         create(&i, args_ms(a, "cert-lifetime") / 1000);
     }
     result_bool("changed", !is_repeated);

@@ -3,8 +3,6 @@
 #ifndef CMD_SETUP_INIT_H
 #define CMD_SETUP_INIT_H
 
-#include <netdb.h>
-
 #include "cmd/setup/provision.h"
 
 #define TOKENS_MAX 16
@@ -23,7 +21,6 @@
     }
 
 void init_check_flags(const struct args *a);
-void init_detect_address(char ret[NI_MAXHOST]);
 /* Writes the files of a cluster's first member, whose private key is `key`. */
 void init_install(const struct provision *i, struct bytes key,
                   const struct pki_ca *ca, int64_t lifetime_s);

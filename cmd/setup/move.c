@@ -10,21 +10,22 @@
 #include <stdlib.h>
 
 #include "admin/enroll/enroll.h"
+#include "admin/enroll/route_search.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/message.h"
 #include "cmd/local/cert_renewal.h"
 #include "cmd/local/clone_check.h"
 #include "cmd/local/units.h"
-#include "cmd/setup/init.h"
+#include "cmd/setup/firewall.h"
 #include "lib/base/text.h"
+#include "lib/net/interfaces.h"
 #include "lib/net/peer/peer_address.h"
 #include "lib/pki/copy.h"
 #include "lib/pki/survey.h"
 
 const struct ctl_flag ctl_move_flags[] = {
-    {"address", 0, CTL_TEXT, "",
-     "<ADDRESS> Listen on this IP address or host name; default: the present "
-     "one if this machine still has it, or else detected automatically"},
+    ADDRESS_FLAGS("the present one if this machine still has it, or else "
+                  "detected automatically"),
     {"port", 0, CTL_COUNT, "0",
      "Serve clients on this port, other members on this port + 1, and 'keelfs "
      "join' on this port + 2; default: the present ports"},
@@ -37,7 +38,7 @@ const struct ctl_flag ctl_move_flags[] = {
 };
 
 struct place {
-    char host[NI_MAXHOST];
+    struct member_address address;
     int64_t port; /* the client port, the first of the member's three */
 };
 
@@ -51,9 +52,7 @@ static const char *const url_settings[] = {
 static struct place read_place(const struct machine *m,
                                const struct buf *settings)
 {
-    struct peer_addresses urls;
     struct place p;
-    struct fault why;
     if (!fields_has(settings, "ETCD_CONFIG_FILE", "")) {
         ctl_fail(
             CTL_ERROR,
@@ -70,23 +69,19 @@ static struct place read_place(const struct machine *m,
                      m->root, url_settings[i], m->etc, MEMBER_SETTINGS);
         }
     }
-    if (peer_addresses_parse(
-            fields_get(settings, "ETCD_INITIAL_ADVERTISE_PEER_URLS"), &urls,
-            &why) != ST_OK) {
-        ctl_fail(CTL_ERROR,
-                 "cannot read this member's address from '%s/%s': %s", m->etc,
-                 MEMBER_SETTINGS, why.text);
+    if (!address_read_settings(settings, &p.address, &p.port)) {
+        ctl_fail(CTL_ERROR, "cannot read this member's address from '%s/%s'",
+                 m->etc, MEMBER_SETTINGS);
     }
-    (void)snprintf(p.host, sizeof p.host, "%s", urls.list[0].host);
-    p.port = strtol(urls.list[0].port, NULL, 10) - 1;
     return p;
 }
 
 /* Replaces the old host and ports in a list of URLs. Other URLs that an
  * administrator has added, such as one for localhost, keep their host. */
-static void move_urls(char *urls, const struct place *from,
+static void move_urls(char *urls, bool is_advertised, const struct place *from,
                       const struct place *to, struct buf *ret)
 {
+    const char *host = is_advertised ? to->address.host : to->address.listen;
     for (char *url; (url = strsep(&urls, ",")) != NULL;) {
         struct peer_address old;
         struct fault why;
@@ -98,9 +93,11 @@ static void move_urls(char *urls, const struct place *from,
         }
         const int64_t port = strtol(old.port, NULL, 10);
         const bool is_ours = port == from->port || port == from->port + 1;
+        const bool has_old_host =
+            strcmp(old.host, from->address.host) == 0 ||
+            (!is_advertised && strcmp(old.host, from->address.listen) == 0);
         buf_puts(ret, "https://");
-        pki_write_address(strcmp(old.host, from->host) == 0 ? to->host
-                                                            : old.host,
+        pki_write_address(has_old_host ? host : old.host,
                           is_ours ? port - from->port + to->port : port, ret);
     }
 }
@@ -114,7 +111,8 @@ static void move_settings(const struct machine *m, enum settings_view view,
     for (size_t i = 0; i < count_of(url_settings); i++) {
         char *old = strdup(fields_get(&settings, url_settings[i]));
         buf_clear(&urls);
-        move_urls(old, from, to, &urls);
+        move_urls(old, strstr(url_settings[i], "ADVERTISE") != NULL, from, to,
+                  &urls);
         fields_set(&changes, url_settings[i], buf_text(&urls));
         free(old);
     }
@@ -123,6 +121,16 @@ static void move_settings(const struct machine *m, enum settings_view view,
                                                       : MEMBER_SETTINGS,
                               &changes, &why),
               &why);
+}
+
+/* Writes the member's settings last: the old address is read from them, so an
+ * interrupted move can be repeated. */
+static void move_files(const struct machine *m, const struct place *from,
+                       const struct place *to)
+{
+    address_store_route(&to->address, to->port, m->pki);
+    move_settings(m, SETTINGS_CLIENT, from, to);
+    move_settings(m, SETTINGS_JOINED, from, to);
 }
 
 /* --- contacting the other members --- */
@@ -202,24 +210,18 @@ static bool expects_quorum(const struct machine *m, const char *list,
 static void check_place(const struct place *from, const struct place *to,
                         bool is_running)
 {
-    if (!pki_is_host(to->host) || strspn(to->host, "0.:") == strlen(to->host)) {
-        ctl_fail(CTL_BAD_ARGS,
-                 "--address '%s' is not valid: give the IP address or host "
-                 "name at which other machines can reach this machine",
-                 to->host);
-    }
+    struct fault why;
     if (to->port > UINT16_MAX - 2) {
         ctl_fail(CTL_BAD_ARGS, "--port must be from 1 to %d", UINT16_MAX - 2);
     }
     for (int64_t port = to->port; port < to->port + 3; port++) {
         const bool is_own =
             is_running && port >= from->port && port < from->port + 3;
-        const char *why = provision_try_port(to->host, is_own ? 0 : port);
-        if (why != NULL) {
+        if (!address_is_free(to->address.listen, is_own ? 0 : port, &why)) {
             ctl_fail(CTL_ERROR,
                      "cannot listen on %s, port %" PRId64 ": %s; give an "
                      "address that this machine has, or another --port",
-                     to->host, port, why);
+                     to->address.listen, port, why.text);
         }
     }
 }
@@ -263,6 +265,32 @@ static void restart(const struct machine *m, bool waits, int64_t timeout_ms)
                      : "The member is running, and waits for a quorum.");
 }
 
+/* What the flags leave open stays as it is, if that still works. A public
+ * address stays even if the machine's own address has changed. */
+static struct member_address choose_address(const struct member_address *old,
+                                            struct member_address to,
+                                            const char *source)
+{
+    struct subnet ip;
+    struct fault unused;
+    const bool still_listens = address_is_free(old->listen, 0, &unused);
+    if (to.host[0] == '\0' && to.listen[0] == '\0' && still_listens) {
+        (void)printf("This machine still has the address %s.\n", old->listen);
+        return *old;
+    }
+    const bool is_named = !subnet_parse(old->host, &ip);
+    if (to.host[0] == '\0' &&
+        (address_is_translated(old) || (is_named && to.listen[0] != '\0'))) {
+        memcpy(to.host, old->host, sizeof to.host);
+    }
+    /* A member that gets a public address stays on its interface. */
+    const bool stays = to.listen[0] == '\0' && !address_is_selector(to.host) &&
+                       still_listens && subnet_parse(old->listen, &ip) &&
+                       !ip_is_loopback(old->listen);
+    address_choose(&to, stays ? old->listen : source);
+    return to;
+}
+
 static void move_member(const struct machine *m, const struct args *a,
                         const char *contact, const char *local_host)
 {
@@ -281,34 +309,26 @@ static void move_member(const struct machine *m, const struct args *a,
     }
     struct place to = from;
     to.port = args_int(a, "port") > 0 ? args_int(a, "port") : from.port;
-    if (args_given(a, "address")) {
-        (void)snprintf(to.host, sizeof to.host, "%s", args_text(a, "address"));
-    } else if (provision_try_port(from.host, 0) == NULL) {
-        (void)printf("This machine still has the address %s.\n", from.host);
-    } else if (local_host[0] != '\0') {
-        (void)snprintf(to.host, sizeof to.host, "%s", local_host);
-    } else {
-        init_detect_address(to.host);
-    }
+    to.address =
+        choose_address(&from.address, address_read_flags(a), local_host);
     check_place(&from, &to, enroll_is_running(data));
     const bool has_quorum = expects_quorum(m, buf_text(&members), contact);
     if (contact[0] != '\0') {
+        (void)route_search(m->pki, contact); /* the server repeats it */
         add_contact(m, contact);
     }
-    /* Write the member's settings last: the old address is read from them, so
-     * an interrupted move can be repeated. */
-    move_settings(m, SETTINGS_CLIENT, &from, &to);
-    move_settings(m, SETTINGS_JOINED, &from, &to);
+    move_files(m, &from, &to);
     (void)printf("This member's address is %s, with the ports %" PRId64
                  " to %" PRId64 ".\n",
-                 to.host, to.port, to.port + 2);
+                 to.address.host, to.port, to.port + 2);
+    address_print_forwarding(&to.address, to.port);
     if (m->has_systemd) {
         restart(m, has_quorum, args_ms(a, "timeout"));
     } else {
         (void)puts("This machine does not run systemd. Restart the server, "
                    "which then reports the address to the cluster.");
     }
-    pki_write_address(to.host, to.port + 2, &address);
+    pki_write_address(to.address.host, to.port + 2, &address);
     if (!has_quorum || strchr(buf_text(&members), ',') == NULL) {
         (void)printf("On each %smount-only machine, run:\n  keelfs move "
                      "--member %s\n",
@@ -320,23 +340,22 @@ static void move_member(const struct machine *m, const struct args *a,
 void move_if_address_is_gone(const struct machine *m, struct buf *ret_contact)
 {
     scoped_buf settings = {0};
-    struct peer_addresses urls;
-    union peer_socket_address at;
+    struct place from;
+    struct subnet ip;
     struct fault unused;
     (void)settings_read(m, SETTINGS_EFFECTIVE, &settings);
-    if (peer_addresses_parse(
-            fields_get(&settings, "ETCD_INITIAL_ADVERTISE_PEER_URLS"), &urls,
-            &unused) == ST_OK &&
-        peer_address_is_numeric(&urls.list[0], &at) &&
-        peer_address_is_missing(&at)) {
-        const struct place from = read_place(m, &settings);
-        struct place to = from;
-        init_detect_address(to.host);
-        move_settings(m, SETTINGS_CLIENT, &from, &to);
-        move_settings(m, SETTINGS_JOINED, &from, &to);
-        (void)printf("This member's address is now %s.\n", to.host);
-        pki_write_address(to.host, to.port + 2, ret_contact);
+    if (!address_read_settings(&settings, &from.address, &from.port) ||
+        !subnet_parse(from.address.listen, &ip) ||
+        address_is_free(from.address.listen, 0, &unused)) {
+        return;
     }
+    from = read_place(m, &settings);
+    struct place to = from;
+    to.address =
+        choose_address(&from.address, (struct member_address){.host = ""}, "");
+    move_files(m, &from, &to);
+    (void)printf("This member's address is now %s.\n", to.address.host);
+    pki_write_address(to.address.host, to.port + 2, ret_contact);
 }
 
 /* --- updating the members' addresses on a mount-only machine --- */
@@ -346,6 +365,13 @@ static void move_mount(const struct machine *m, const char *contact)
     struct fault why;
     add_contact(m, contact);
     ctl_check(renewal_run_once(m->pki, &why), &why);
+    (void)route_search(m->pki, contact); /* the port checks name failures */
+    struct firewall f;
+    const struct provision mount = {.machine = *m};
+    firewall_init(&f, &mount, contact);
+    firewall_check_outgoing(&f);
+    firewall_fail_if_unmountable(&f);
+    firewall_fini(&f);
     (void)puts("This machine has the members' new addresses. The mount "
                "reconnects within seconds, without a restart.");
 }
@@ -365,8 +391,8 @@ int ctl_move(const struct args *a)
                  "this machine was not set up by 'keelfs init' or 'keelfs "
                  "join': change its address with 'keelfs member update'");
     }
-    if (!m.is_member && (args_given(a, "address") || args_given(a, "port") ||
-                         !args_given(a, "member"))) {
+    if (!m.is_member && (args_given(a, "address") || args_given(a, "listen") ||
+                         args_given(a, "port") || !args_given(a, "member"))) {
         ctl_fail(CTL_BAD_ARGS,
                  "a mount-only machine can change its own address without any "
                  "command; if the members have moved, run 'keelfs move "

@@ -4,13 +4,12 @@
 
 #include "cmd/flags/args.h"
 #include "cmd/local/local_machine.h"
+#include "cmd/setup/address_choice.h"
 
 #define PROVISION_FLAGS                                                        \
     {"name", 0, CTL_TEXT, "",                                                  \
      "<NAME> Set this machine's name in the cluster; default: its host name"}, \
-        {"address", 0, CTL_TEXT, "",                                           \
-         "<ADDRESS> Listen on this IP address or host name; default: "         \
-         "detected automatically"},                                            \
+        ADDRESS_FLAGS("detected automatically"),                               \
         {"port", 0, CTL_COUNT, "2379",                                         \
          "Serve clients on this port, other members on this port + 1, and "    \
          "'keelfs join' on this port + 2"},                                    \
@@ -38,8 +37,8 @@ struct provision {
     struct machine machine;
     bool is_member, starts;
     char name[HOST_NAME_MAX + 1], mount[PATH_MAX];
-    char backup_dir[PATH_MAX]; /* "" means no backups */
-    const char *host; /* this machine's address; "" until it is detected */
+    char backup_dir[PATH_MAX];     /* "" means no backups */
+    struct member_address address; /* as given, until address_choose() */
     const char *mount_options;
     int64_t port;
 };
@@ -55,8 +54,6 @@ void provision_begin(const struct provision *i, struct buf *ret_key);
  * reads the machine's key. */
 void provision_check(const struct provision *i);
 void provision_key(const struct provision *i, struct buf *ret_key);
-/* Returns NULL if the port can be bound, or else the reason. */
-const char *provision_try_port(const char *host, int64_t port);
 /* Checks that the member's ports are free. */
 void provision_check_ports(const struct provision *i);
 /* Writes the certificates and settings.  `grant` has the fields of a response

@@ -9,6 +9,7 @@
 #include "lib/net/peer/peer_address.h"
 
 #define EDIT   "edit the settings file, and restart the service"
+#define MOVE   "run 'keelfs move'"
 #define SET    "run 'keelfs machine set' on a member"
 #define REJOIN "run 'keelfs leave', and set this machine up again"
 
@@ -22,10 +23,17 @@ static void compare(const struct args *a, const char *flag, const char *wanted,
     }
 }
 
+static void compare_address(const struct args *a, const char *flag,
+                            const char *wanted, const char *current)
+{
+    if (!address_matches(wanted, current)) {
+        compare(a, flag, wanted, current, MOVE);
+    }
+}
+
 static void compare_member(const struct provision *i, const struct args *a,
                            const struct buf *settings)
 {
-    static const char move[] = "run 'keelfs move'";
     struct peer_addresses urls = {0};
     struct fault why;
     char port[24];
@@ -39,8 +47,13 @@ static void compare_member(const struct provision *i, const struct args *a,
         urls = (struct peer_addresses){0};
     }
     (void)snprintf(port, sizeof port, "%" PRId64, i->port);
-    compare(a, "address", i->host, urls.list[0].host, move);
-    compare(a, "port", port, urls.list[0].port, move);
+    compare_address(a, "address", i->address.host, urls.list[0].host);
+    struct member_address current;
+    int64_t unused;
+    if (address_read_settings(settings, &current, &unused)) {
+        compare_address(a, "listen", i->address.listen, current.listen);
+    }
+    compare(a, "port", port, urls.list[0].port, MOVE);
 }
 
 /* `keelfs join` writes the options as "prefix=PREFIX[,ro][,OPTIONS]". */

@@ -3,6 +3,7 @@
 #include <pthread.h>
 #include <stdio.h>
 
+#include "admin/status/address_problems.h"
 #include "admin/status/ports.h"
 
 /* The member itself waits 1.5 s for a port that drops packets. */
@@ -14,7 +15,7 @@
 struct incoming {
     struct incoming *next;
     const char *pki, *id;
-    const struct machine_row *from;
+    const struct machine_row *from, *self;
     struct port port;
     enum status status;
     pthread_t thread;
@@ -65,6 +66,7 @@ struct incoming *incoming_start(const struct machine *m, struct overview *o)
                                .pki = m->pki,
                                .id = o->id,
                                .from = row,
+                               .self = self,
                                .port =
                                    ports_of(self->address, "").of[PORT_PEER]};
         first = pthread_create(&i->thread, NULL, ask, i) == 0 ? i : first;
@@ -82,7 +84,8 @@ void incoming_finish(struct incoming *first, struct overview *o)
             overview_add_problem(
                 o, SEVERITY_NOTE, "link_unchecked",
                 "%s has not tested a new connection to this machine", name);
-        } else if (i->port.failure[0] != '\0') {
+        } else if (i->port.failure[0] != '\0' &&
+                   !address_explains_link(o, i->self, name)) {
             overview_add_problem(
                 o, SEVERITY_WARNING, "link_blocked",
                 "%s cannot open a new connection to this machine at %s: "

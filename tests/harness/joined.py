@@ -32,9 +32,10 @@ class Machine:
         self.environment = dict(os.environ, KEELFS_ROOT=self.root, **FAST)
         self.command = self.process = None
         self.binary = rig.keelfs()
+        self.wrap = []  # put before each command
 
     def attempt(self, *words, **more):
-        return subprocess.run([self.binary, *words], env=self.environment, capture_output=True, text=True, **more)
+        return subprocess.run([*self.wrap, self.binary, *words], env=self.environment, capture_output=True, text=True, **more)
 
     def run(self, *words, status=0, **more):
         """Returns the command's output, including its errors after a failure."""
@@ -69,7 +70,7 @@ class Machine:
     def launch(self):
         """Runs the printed command without its subshell, so that its process ID is known."""
         with open(self.root + "/log", "ab") as log:
-            self.process = rig.Process(["sh", "-c", self.command[1:-1]], env=self.environment, stdout=log,
+            self.process = rig.Process([*self.wrap, "sh", "-c", self.command[1:-1]], env=self.environment, stdout=log,
                                        stderr=log, preexec_fn=rig.die_with_parent)
 
     def start(self):

@@ -31,7 +31,7 @@
 #define RECOVERY_KEY "recovery.key"
 
 #define BACKOFF_NS_MAX (30 * SECOND_NS)
-#define WORDS_MAX      24
+#define WORDS_MAX      26
 #define KEY_LINE_MAX   4096
 
 struct waiting {
@@ -80,9 +80,10 @@ static pid_t spawn(const struct roster_member *self, const char *const *command,
 {
     char port[24];
     (void)snprintf(port, sizeof port, "%" PRId64, self->port);
-    const char *const flags[] = {"--name",   self->name,  "--address",
-                                 self->host, "--port",    port,
-                                 "--mount=", "--no-start"};
+    /* A name that still has a former container's address is not NAT. */
+    const char *const flags[] = {
+        "--name",   self->name, "--address", self->host, "--listen",
+        self->host, "--port",   port,        "--mount=", "--no-start"};
     const char *words[WORDS_MAX] = {program_invocation_name};
     size_t count = 1;
     while (*command != NULL) {

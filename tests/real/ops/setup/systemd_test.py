@@ -109,7 +109,7 @@ def mistakes(n1, n2, n3, web, n4):
     say(web, "! keelfs init", "install the package keelfs-server")
     say(n4, "! keelfs init --mount-options consistency=sometimes", "bad mount option")
     say(n4, "mkdir /cluster && mount -t tmpfs tmpfs /cluster && ! keelfs init && umount /cluster", "something is mounted")
-    say(n4, "echo 127.0.1.1 n4 >>/etc/hosts; umask 077; ! keelfs init --address n4", "127.0.1.1")
+    say(n4, "umask 077; ! keelfs init --listen 10.77.0.200", "cannot listen on 10.77.0.200")
     say(n4, "stat -c %a /etc/keelfs /etc/keelfs/pki", "755\n755\n")
     say(n4, "echo KEELFS_MOUNT_OPTIONS=wrong >>/etc/default/keelfs; ! keelfs init", "cannot start the service keelfs.service")
     say(n4, "sed -i '$d' /etc/default/keelfs && keelfs init --tokens 0", "enabled and running")

@@ -8,6 +8,7 @@ import json
 import os
 import re
 import shutil
+import subprocess
 import signal
 
 from harness import h2, joined, metrics, rig, tap
@@ -185,9 +186,12 @@ def a_restore_in_place_prints_each_members_commands(_):
     output = n1.set_up("restore", n1.root + "/backup")
     n1.start()
     pieces = re.findall(r"^On (\w+):\n  keelfs leave --force\n  keelfs (join .*)\n((?:  .*\n)*)", output, re.M)
-    enable = "  systemctl enable --now keelfs-share@%s\n"
-    expect_equal([(name, shares) for name, _, shares in pieces],
-                 [("n2", enable % "nginx"), ("n3", enable % "nginx" + enable % "bind9")], output)
+    expect_equal([name for name, _, _ in pieces], ["n2", "n3"], output)
+    for (_, join, rest), names in zip(pieces, (["nginx"], ["nginx", "bind9"])):
+        for status, wanted in (1, ""), (0, "enable --now %s\n" % " ".join("keelfs-share@" + n for n in names)):
+            block = 'keelfs() { return %d; }; systemctl() { echo "$*"; }\nkeelfs %s\n%s' % (status, join, rest)
+            done = subprocess.run(["sh", "-c", block], capture_output=True, text=True)
+            expect_equal((done.returncode, done.stdout), (status, wanted), block)
     for m, (_, join, _) in zip((n2, n3), pieces):
         m.run("leave", "--force")
         m.note_command(m.run(*join.split()))
