@@ -239,7 +239,8 @@ void route_searcher_tick(struct route_searcher *s)
         return;
     }
     s->complete_ns = s->is_hurried ? now_ns : s->complete_ns;
-    s->is_hurried = s->has_ended = false;
+    s->is_hurried = false;
+    s->has_ended = false;
     s->due_ns = now_ns + INTERVAL_NS;
     if (s->own[0] != '\0' || file_exists(s->dir, PKI_PRIVATE) ||
         file_exists(s->dir, ROUTES_FILE)) {
