@@ -1,14 +1,13 @@
 #include "store/standby.h"
 
 #include "lib/base/codec.h"
+#include "lib/kv/checkpoints.h"
 #include "lib/kv/prefix.h"
 #include "store/internal.h"
 
 /* Such keys, as those of file locks, are not mirrored. */
 #define RESERVED     ((struct bytes){(const uint8_t *)"\0keelfs/", 8})
 #define RESERVED_END ((struct bytes){(const uint8_t *)"\0keelfs0", 8})
-#define CHECKPOINTS_END                                                        \
-    ((struct bytes){(const uint8_t *)"\0keelfs/standby0", 16})
 
 /* --- finding the standbys --- */
 
@@ -42,8 +41,7 @@ static bool is_guarded(struct bytes checkpoint)
 /* After a failed read, writes pass, and the mirror's audit finds them. */
 static void read_prefixes(struct store *s)
 {
-    const struct kv_range_spec spec = {
-        .keys = {STORE_CHECKPOINTS, CHECKPOINTS_END}};
+    const struct kv_range_spec spec = {.keys = KV_CHECKPOINTS};
     const struct store_counts counts = s->counts;
     struct store_results memory = {0};
     struct kv_range_result all;
@@ -55,7 +53,7 @@ static void read_prefixes(struct store *s)
             if (is_guarded(all.items[i].value)) {
                 write_sized(
                     &s->standbys.prefixes,
-                    bytes_after(all.items[i].key, STORE_CHECKPOINTS.size));
+                    bytes_after(all.items[i].key, KV_CHECKPOINTS_PREFIX.size));
             }
         }
     }
@@ -125,9 +123,10 @@ static void judge(const struct kv_txn_spec *txn, struct bytes prefix,
         case KV_OP_PUT:
             v->changes_keys |= is_mirrored(op->put.key, prefix);
             v->writes_checkpoint |=
-                bytes_starts_with(op->put.key, STORE_CHECKPOINTS) &&
-                bytes_equal(bytes_after(op->put.key, STORE_CHECKPOINTS.size),
-                            prefix);
+                bytes_starts_with(op->put.key, KV_CHECKPOINTS_PREFIX) &&
+                bytes_equal(
+                    bytes_after(op->put.key, KV_CHECKPOINTS_PREFIX.size),
+                    prefix);
             break;
         case KV_OP_DELETE_RANGE:
             v->changes_keys |= deletes_part(&op->delete_range.keys, prefix);

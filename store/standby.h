@@ -6,10 +6,6 @@
 
 #include "store/store.h"
 
-/* Followed by the prefix, this is the key of a standby's checkpoint. */
-#define STORE_CHECKPOINTS                                                      \
-    ((struct bytes){(const uint8_t *)"\0keelfs/standby/", 16})
-
 /* Only in memory. */
 struct standbys {
     struct buf prefixes;      /* each sized; of those that are not promoted */

@@ -6,15 +6,14 @@
 #include "cmd/ctl/print.h"
 #include "cmd/standby/leases.h"
 #include "lib/base/clock.h"
+#include "lib/kv/checkpoints.h"
 #include "lib/proto/wire.h"
-
-#define KEY_PREFIX ((struct bytes){(const uint8_t *)"\0keelfs/standby/", 16})
 
 static struct bytes checkpoint_key(void)
 {
     static struct buf key;
     buf_clear(&key);
-    buf_append(&key, KEY_PREFIX);
+    buf_append(&key, KV_CHECKPOINTS_PREFIX);
     buf_append(&key, sites.prefix[SITE_DESTINATION]);
     return buf_bytes(&key);
 }

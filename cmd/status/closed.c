@@ -10,11 +10,14 @@
 #include "cmd/discovery/top_entries.h"
 #include "cmd/local/local_machine.h"
 #include "fs/fs.h"
+#include "lib/base/codec.h"
 #include "lib/base/path.h"
 #include "lib/base/quote.h"
 #include "lib/base/text.h"
+#include "lib/kv/checkpoints.h"
 #include "lib/kv/prefix.h"
 #include "lib/pki/fields.h"
+#include "lib/proto/wire.h"
 
 #define PAGE_KEYS 1000
 /* The first release whose mounts close entries. */
@@ -34,13 +37,57 @@ struct survey {
     struct fs_options options; /* of the mount */
     const char *mount;         /* NULL: list keys, and change nothing */
     struct buf text;
+    /* The prefixes of standbys, each sized. A write there would end a mirror of
+     * the previous release for good. */
+    struct buf mirrored;
+    bool knows_standbys; /* a confined user does not */
 };
+
+/* --- standbys --- */
+
+static enum status find_standbys(struct survey *s, struct fault *reterr)
+{
+    enum { PROMOTED = 4 }; /* lib/proto/standby.proto */
+    const struct kv_range_spec spec = {.keys = KV_CHECKPOINTS};
+    scoped_arena arena = {0};
+    struct response r;
+    const enum status st = service_read(&s->service, spec, &arena, &r, reterr);
+    for (size_t i = 0; st == ST_OK && i < r.count; i++) {
+        bool is_promoted = false;
+        (void)WIRE_READ(r.items[i].value, SLOT(PROMOTED, is_promoted));
+        if (!is_promoted) {
+            write_sized(&s->mirrored, bytes_after(r.items[i].key,
+                                                  KV_CHECKPOINTS_PREFIX.size));
+        }
+    }
+    s->knows_standbys = st == ST_OK;
+    return st == ST_DENIED ? ST_OK : st;
+}
+
+static bool is_mirrored(const struct survey *s, struct bytes key)
+{
+    struct reader r = reader_of(buf_bytes(&s->mirrored));
+    while (!reader_done(&r)) {
+        if (bytes_starts_with(key, read_sized(&r))) {
+            return true;
+        }
+    }
+    return false;
+}
 
 /* --- keelfs's own keys, which its commands read through the API --- */
 
 static bool is_of_deployments(struct bytes key)
 {
     return bytes_starts_with(key, bytes_of("/deploy/"));
+}
+
+/* A standby has other leases than the keys name, so there every leased key
+ * counts. Its source opens the registrations among them. */
+static bool is_lock(const struct survey *s, const struct kv_item *item)
+{
+    return item_is_lock(item) ||
+           (item->lease != 0 && is_mirrored(s, item->key));
 }
 
 static enum status has_only_locks(struct survey *s, struct bytes directory,
@@ -63,7 +110,7 @@ static enum status has_only_locks(struct survey *s, struct bytes directory,
             return st;
         }
         for (size_t i = 0; i < r.count; i++) {
-            *ret = *ret && item_is_lock(&r.items[i]);
+            *ret = *ret && is_lock(s, &r.items[i]);
         }
         more = *ret && r.more && r.count > 0;
         if (more) {
@@ -78,7 +125,7 @@ static enum status has_only_locks(struct survey *s, struct bytes directory,
 static enum status is_own_entry(struct survey *s, const struct kv_item *item,
                                 bool *ret, struct fault *reterr)
 {
-    *ret = is_of_deployments(item->key) || (!item->group && item_is_lock(item));
+    *ret = is_of_deployments(item->key) || (!item->group && is_lock(s, item));
     return !*ret && item->group ? has_only_locks(s, item->key, ret, reterr)
                                 : ST_OK;
 }
@@ -93,7 +140,13 @@ static void add_entry(struct survey *s, const struct kv_item *item)
         buf_puts(&s->text, "\n");
         return;
     }
-    if (item->group && prefix.size == 1 &&
+    if (is_mirrored(s, item->key)) {
+        buf_puts(&s->text, "  # in this standby's source, and not here: ");
+        quote_put(&s->text, item->key, QUOTE_NAME);
+        buf_puts(&s->text, "\n");
+        return;
+    }
+    if (item->group && prefix.size == 1 && s->knows_standbys &&
         top_directory_open(&s->service, item->key, NULL) == ST_OK) {
         return;
     }
@@ -236,7 +289,8 @@ static int check_restart(struct survey *s, const struct args *a)
     }
     if (st == ST_OK) {
         service_open(&s->service, a, NULL, (struct client_options){0});
-        st = list_entries(s, &why);
+        st = find_standbys(s, &why);
+        st = st == ST_OK ? list_entries(s, &why) : st;
         service_close(&s->service);
     }
     if (st == ST_OK && s->text.size == 0) {

@@ -1,6 +1,7 @@
 /* Puts and deletes: the new versions they make. */
 
 #include "lib/base/must.h"
+#include "lib/kv/checkpoints.h"
 #include "store/apply.h"
 #include "store/large/chunks.h"
 #include "store/lease.h"
@@ -16,7 +17,7 @@ void change_record(struct apply *a, struct bytes key, struct version *v)
     } else if (a->sub == 0) {
         a->s->timeline.newest_ns = v->mtime_ns;
     }
-    if (bytes_starts_with(key, STORE_CHECKPOINTS)) {
+    if (bytes_starts_with(key, KV_CHECKPOINTS_PREFIX)) {
         a->s->standbys.changed_revision = a->revision;
     }
     v->mod_revision = a->revision;

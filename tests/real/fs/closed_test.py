@@ -272,6 +272,32 @@ def an_upgrade_waits_while_entries_would_close(base):
 
 
 @test(limit=60)
+def an_upgrade_writes_nothing_to_a_standby(base):
+    """Any write would end a mirror of the previous release, whose checkpoint does not make the members refuse it."""
+    with site_of(base) as s:
+        old, settings = pathlib.Path(base + "/old/.keelfs"), pathlib.Path(base + "/machine/etc/default/keelfs")
+        for directory in (old, settings.parent):
+            directory.mkdir(parents=True)
+        settings.write_text("KEELFS_MOUNT=%s\n" % old.parent)
+        (old / "status").write_text("version: 0.11.0\n")
+
+        def check(checkpoint, status):
+            s.run("txn", input='\nput "\\x00keelfs/standby//" "%s"\n\n\n' % checkpoint)
+            before = s.run("get", "--prefix", "/")
+            said = s.run("closed", "--before-restart", status=status,
+                         env={"KEELFS_ROOT": base + "/machine", "PATH": os.environ["PATH"]})
+            return said, s.run("get", "--prefix", "/") != before
+        following, promoted = "\\x08\\x01", "\\x20\\x01"  # the fields revision and promoted
+        s.put("/services/web/n1", "/leaders/app/77", flags=s.lease())
+        expect_equal(check(following, 0), ("", False), "leased keys")
+        s.put("/app/key")
+        said, has_written = check(following, 1)
+        expect("source, and not here: /app/\n" in said and "chmod" not in said and not has_written, said)
+        said, has_written = check(promoted, 1)
+        expect("chmod 755" in said and has_written, said)
+
+
+@test(limit=60)
 def a_confined_render_keeps_registrations_without_a_mode(base):
     with site_of(base) as s:
         s.register("/services/web/new")

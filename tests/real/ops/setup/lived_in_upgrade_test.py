@@ -84,6 +84,7 @@ def upgrade_and_go_back(base, install, previous, current):
     for m in *c.all, c.standby:
         eventually(m, "keelfs status", 120)
     known = {m: problems(m) for m in (*c.all, c.standby)}
+    say(c.n1, "chmod 755 /cluster/services")  # the changelog's step, because it has a key that is no registration
     for step, files in ("upgrade", current), ("go back", previous):
         tap.note("=== " + step)
         roll(c, functools.partial(install, files))
