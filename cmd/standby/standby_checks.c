@@ -4,15 +4,14 @@
 #include <stdlib.h>
 #include <sys/random.h>
 
-#include "cmd/common/progress.h"
 #include "cmd/standby/checkpoint.h"
 #include "cmd/standby/leases.h"
+#include "cmd/standby/replay.h"
 #include "lib/base/clock.h"
 #include "lib/kv/links.h"
 
 #define HEARTBEAT_NS INT64_C(5000000000)
 #define RETRY_MS     200
-#define POLL_MS      20
 /* The exit status if a restart cannot help. */
 #define EXIT_NO_STANDBY CTL_BAD_FEATURE
 
@@ -126,13 +125,10 @@ static void audit_keys(int64_t revision)
 }
 
 /* Returns true if the response completes the audit up to `revision`. */
-static bool audit_response(const Etcdserverpb__WatchResponse *r,
-                           int64_t revision)
+static bool audit_response(const Etcdserverpb__WatchResponse *r, void *until)
 {
+    const int64_t revision = *(const int64_t *)until;
     struct kv_item item;
-    if (r->canceled && r->compact_revision == 0) {
-        ctl_fail(CTL_ERROR, "cannot watch the standby: %s", r->cancel_reason);
-    }
     if (r->canceled) {
         audit_keys(revision);
         return true;
@@ -148,51 +144,14 @@ static bool audit_response(const Etcdserverpb__WatchResponse *r,
     return r->n_events == 0 && !r->created && r->header->revision >= revision;
 }
 
-/* Returns false if the connection was lost. */
-static bool audit_history(int64_t revision)
-{
-    Etcdserverpb__WatchCreateRequest create =
-        ETCDSERVERPB__WATCH_CREATE_REQUEST__INIT;
-    struct stream s;
-    bool is_done = false;
-    site_range(SITE_DESTINATION, &create.key, &create.range_end);
-    create.start_revision = standby.saved.audited_revision + 1;
-    create.no_values = create.extended = true;
-    session_select_cluster(SITE_DESTINATION);
-    if (stream_try(&s, SESSION_WATCH, true)) {
-        stream_watch(&s, &create);
-    }
-    while (!is_done && s.open && !session_interrupted) {
-        if (list_is_empty(&s.messages)) {
-            stream_watch(&s, NULL);
-            session_wait_for_streams(NULL, POLL_MS);
-            continue;
-        }
-        session_select_cluster(SITE_DESTINATION);
-        Etcdserverpb__WatchResponse *r =
-            stream_next(&s, &etcdserverpb__watch_response__descriptor, NULL);
-        is_done = r != NULL && audit_response(r, revision);
-        site_free(r);
-    }
-    if (session_interrupted) {
-        progress_end();
-        exit(0);
-    }
-    if (!is_done && !stream_is_lost(&s)) {
-        ctl_fail(CTL_ERROR, "cannot watch the standby: %s", s.why);
-    }
-    stream_end(&s);
-    session_select_cluster(SITE_SOURCE);
-    return is_done;
-}
-
 /* Checks that, up to this revision of the destination, only the mirror has
  * changed the keys. Usually all new revisions are its own. */
 static void audit(int64_t revision)
 {
     const int64_t audited = standby.saved.audited_revision;
     if (revision - audited > (standby.saved_at > audited ? 1 : 0)) {
-        while (!audit_history(revision)) {
+        while (!site_replay(SITE_DESTINATION, audited, audit_response,
+                            &revision)) {
             session_wait(NULL, RETRY_MS);
         }
     }
@@ -336,6 +295,35 @@ static bool verify_witness(void)
     return true;
 }
 
+static bool note_resumption(const Etcdserverpb__WatchResponse *r, void *ret)
+{
+    *(bool *)ret = !r->canceled;
+    return r->canceled || !r->created;
+}
+
+/* Stops unless the source has skipped revisions, as `keelfs recover` does, and
+ * all of them follow what was copied. A watch cannot resume after a skipped
+ * revision; after a compaction, it could not resume earlier either. The
+ * source's log accounts for the revisions up to `logged`. Returns false if the
+ * source is unreachable. */
+static bool verify_gap(int64_t logged, int64_t revision)
+{
+    const Keelfspb__StandbyCheckpoint *c = &standby.next;
+    const int64_t copied =
+        c->revision > c->started_revision ? c->revision : c->started_revision;
+    const int64_t unlogged = (logged > copied ? logged : copied) + 1;
+    bool has_copied = false, has_unlogged = false;
+    if (unlogged < revision &&
+        (!site_replay(SITE_SOURCE, unlogged, note_resumption, &has_unlogged) ||
+         !site_replay(SITE_SOURCE, copied, note_resumption, &has_copied))) {
+        return false;
+    }
+    if (has_unlogged || !has_copied) {
+        stop_restored("its revision has grown more than its log");
+    }
+    return true;
+}
+
 static bool try_to_verify_source(void)
 {
     Keelfspb__StandbyCheckpoint *c = &standby.next;
@@ -352,17 +340,19 @@ static bool try_to_verify_source(void)
         stop_restored("its revision has decreased");
     }
     Etcdserverpb__StatusResponse *s = site_status(SITE_SOURCE);
-    const bool is_usable = s->header->revision >= before.revision &&
-                           read_revision(&after) && verify_witness();
+    bool is_usable = s->header->revision >= before.revision &&
+                     read_revision(&after) && verify_witness();
     /* The two reads bound the revision at the time of the status. */
-    if (is_usable && c->cluster_id != 0 &&
-        (int64_t)s->raftindex - before.revision < c->index_lead) {
-        stop_restored("its revision has grown more than its log");
+    const int64_t logged = (int64_t)s->raftindex - c->index_lead;
+    const bool has_jumped = c->cluster_id != 0 && before.revision > logged;
+    if (is_usable && has_jumped) {
+        is_usable = verify_gap(logged, before.revision);
     }
     if (is_usable) {
         const int64_t lead = (int64_t)s->raftappliedindex - after.revision;
-        c->index_lead =
-            c->cluster_id == 0 || lead > c->index_lead ? lead : c->index_lead;
+        c->index_lead = c->cluster_id == 0 || has_jumped || lead > c->index_lead
+                            ? lead
+                            : c->index_lead;
         c->cluster_id = before.cluster_id;
         standby.saved.index_lead = c->index_lead;
         standby.saved.cluster_id = c->cluster_id;

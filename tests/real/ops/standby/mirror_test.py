@@ -371,6 +371,42 @@ def a_standby_keeps_its_data_if_the_source_is_restored(base):
             expect_equal(sorted(os.listdir(s.there)), ["last", "new", "old"], "the standby's files")
 
 
+@test(limit=180, needs=NEEDS)
+def a_mirror_outlasts_a_recovery_of_the_source_unless_copied_changes_are_lost(base):
+    def recover():
+        status, _, error = served.keelfs("recover", "--yes", "--snapshot=", "--", "--data-dir", s.source.data,
+                                         *s.source.arguments)
+        expect_equal(status, 0, error)
+        s.source.start()
+
+    with sites(base) as s:
+        s.shell("echo 1 >old; echo 1 >removed")
+        s.start("--standby")
+        s.catches_up()
+        s.source.stop()
+        recover()
+        s.catches_up()
+        s.kill()
+        s.shell("echo 2 >unseen")
+        s.source.stop()
+        recover()
+        s.start("--standby")
+        s.catches_up()
+
+        s.source.stop()
+        shutil.copytree(s.source.data, base + "/lagging")
+        s.source.start()
+        s.shell("rm removed")  # the newest put stays, so it is no witness
+        deleted = calls.revision(s.here)
+        tap.wait_until(lambda: s.status()["revision"] >= deleted, 60, "the checkpoint", pause=0.1)
+        s.source.stop()
+        shutil.rmtree(s.source.data)
+        os.rename(base + "/lagging", s.source.data)
+        recover()
+        s.stops("the source was restored")
+        expect_equal(sorted(os.listdir(s.there)), ["last", "old", "unseen"], "the standby's files")
+
+
 @test(limit=120, needs=NEEDS)
 def a_mirror_refuses_to_copy_its_own_writes(base):
     with sites(base) as s:
