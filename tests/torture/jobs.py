@@ -37,8 +37,15 @@ def note_crash(base, member):
 
 
 def events(base, lock):
-    with open(log_of(base, lock)) as log:
+    with open(log_of(base, lock), "a+") as log:
+        log.seek(0)
         return [tuple(line.split()) for line in log]
+
+
+def last_machine(base, lock):
+    """Returns None before the first step."""
+    steps = [event for event in events(base, lock) if event[0] == "step"]
+    return steps[-1][1].split(".")[0] if steps else None
 
 
 def run(base, lock, member, endpoints, stop, seed):

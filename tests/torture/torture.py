@@ -261,16 +261,21 @@ class Torture:
         """From before a holder is paused until after its successor has begun."""
         self.lasts(LOCK_LASTS - 7, LOCK_LASTS + 7)
 
+    def holder(self):
+        """The member whose job has last run under one of the locks."""
+        name = jobs.last_machine(self.base, self.random.choice(jobs.LOCKS))
+        return next((m for m in self.members if m.name == name), self.members[0])
+
     def long_cut(self):
         """In a third of the cases no member reaches another."""
-        for m in self.members if self.random.random() < 1 / 3 else self.some():
+        for m in self.members if self.random.random() < 1 / 3 else [self.holder()]:
             self.cut(m, True, True)
         self.lasts_as_long_as_a_lock()
         self.wires.heal()
 
     def long_stop(self):
         """A clean stop. In half of the cases, the member's machine is cut off too."""
-        m = self.random.choice(self.members)
+        m = self.holder()
         if m.alive() and m.is_ready():
             m.stop(60)
         if self.random.random() < 0.5:
@@ -587,9 +592,11 @@ class Torture:
         self.await_jobs()
         for lock in jobs.LOCKS:
             judge_jobs(lock, jobs.events(self.base, lock))
-        revision = self.agree()
+        self.agree()
+        calls.put(os.path.join(self.members[0].root, "t", "last"), b"last:0:")  # the jobs' revisions are not watched
         for w in watchers:
-            tap.wait_until(lambda: w.next > revision or w.wrong, 30, "a watch that has all revisions")
+            tap.wait_until(lambda: w.wrong or any(change[1:] == ("last", "last") for change in w.changes), 30,
+                           "a watch that has all revisions", pause=0.1)
             w.stop = True
             w.join(30)
             if w.wrong:
