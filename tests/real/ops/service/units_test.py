@@ -418,6 +418,7 @@ def a_shared_configuration_reloads_and_boots_in_any_order(base):
     section("a new subdirectory, a burst of saves, and a mistake")
     say(n1, "mkdir -p /etc/nginx/a/b && mv /etc/nginx/conf.d/hello.conf /etc/nginx/a/b && "
             "ln -s ../a/b/hello.conf /etc/nginx/conf.d")
+    eventually(n2, "test -L /etc/nginx/conf.d/hello.conf")
     set_page(n2, "deep", "a/b/hello.conf")
     for m in ms:
         serves(m, "deep")
