@@ -188,10 +188,10 @@ def a_restore_in_place_prints_each_members_commands(_):
     pieces = re.findall(r"^On (\w+):\n  keelfs leave --force\n  keelfs (join .*)\n((?:  .*\n)*)", output, re.M)
     expect_equal([name for name, _, _ in pieces], ["n2", "n3"], output)
     for (_, join, rest), names in zip(pieces, (["nginx"], ["nginx", "bind9"])):
-        for status, wanted in (1, ""), (0, "enable --now %s\n" % " ".join("keelfs-share@" + n for n in names)):
-            block = 'keelfs() { return %d; }; systemctl() { echo "$*"; }\nkeelfs %s\n%s' % (status, join, rest)
+        for code, wanted in (1, ""), (0, "enable --now %s\n" % " ".join("keelfs-share@" + n for n in names)):
+            block = 'keelfs() { return %d; }; systemctl() { echo "$*"; }\nkeelfs %s\n%s' % (code, join, rest)
             done = subprocess.run(["sh", "-c", block], capture_output=True, text=True)
-            expect_equal((done.returncode, done.stdout), (status, wanted), block)
+            expect_equal((done.returncode, done.stdout), (code, wanted), block)
     for m, (_, join, _) in zip((n2, n3), pieces):
         m.run("leave", "--force")
         m.note_command(m.run(*join.split()))
