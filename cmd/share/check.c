@@ -7,6 +7,7 @@
 #include "cmd/common/child.h"
 #include "cmd/common/job.h"
 #include "cmd/ctl/message.h"
+#include "cmd/local/daemon_units.h"
 #include "cmd/share/records.h"
 #include "lib/base/file.h"
 #include "lib/base/quote.h"
@@ -66,13 +67,26 @@ static bool counts(const struct share_settings *s, const struct records *r)
             bytes_equal(buf_bytes(&proven), bytes_of(s->check)));
 }
 
+/* A standby may lack what the files refer to, such as a floating address. */
+static bool stands_by(const struct share_settings *s)
+{
+    scoped_arena arena = {0};
+    struct units daemons;
+    bool does = false;
+    (void)daemons_read(&arena, s->units, &daemons);
+    for (size_t i = 0; i < daemons.count; i++) {
+        does |= daemon_stands_by(share_machine_root(), &daemons.all[i]);
+    }
+    return does;
+}
+
 bool check_passes(const struct share_settings *s, void (*pause)(void *arg),
                   void *arg)
 {
     scoped_buf output = {0};
     struct records records;
     struct fault why;
-    if (s->check[0] == '\0') {
+    if (s->check[0] == '\0' || (s->has_known_check && stands_by(s))) {
         return true;
     }
     records_init(&records, s->name);

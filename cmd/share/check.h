@@ -2,7 +2,8 @@
  * the table of services, and never from the store.
  *
  * A check from the table may not fit this machine, as when the daemon has its
- * files elsewhere. It therefore counts only once it has passed here. */
+ * files elsewhere. It therefore counts only once it has passed here, and
+ * never on the standby of an election. */
 #ifndef CMD_SHARE_CHECK_H
 #define CMD_SHARE_CHECK_H
 

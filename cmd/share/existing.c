@@ -133,6 +133,7 @@ static void put_flags(const struct share_settings *s, struct buf *to)
         buf_puts(to, " --ignore ");
         quote_shell_word(to, pattern);
     }
+    buf_puts(to, s->keeps_own_writes ? " --own-writes local" : "");
     buf_puts(to, strcmp(s->owners, "numbers") == 0 ? " --owners numbers" : "");
 }
 

@@ -121,6 +121,7 @@ def the_table_and_the_flags_choose_between_reloads_and_restarts(_):
         m.say("echo typo2 >/etc/nginx/conf && keelfs share nginx --publish --yes")
         m.say("echo good >/etc/nginx/conf && keelfs share nginx --publish --yes && systemctl restart keelfs-share@nginx")
         m.refuses("echo typo3 >/etc/nginx/conf && keelfs share nginx --publish --yes", "the check has failed")
+        m.say("mkdir -p /run/keelfs-standby && touch /run/keelfs-standby/nginx && keelfs share nginx --publish --yes")
 
 
 @in_the_soak
