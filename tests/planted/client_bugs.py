@@ -98,6 +98,9 @@ CLIENT_BUGS = [
     # --- range leases ---
     ("client-lease-during-own-write", "a lease serves a read of a key that the mirror is writing",
      "client/mirror/leases.c", "mirror_meets_own_write(req)", "!BUG && mirror_meets_own_write(req)"),
+    ("client-long-lease-not-granted", "a distant mirror uses a lease that was shortened for as long as it had asked",
+     "client/mirror/leases.c", "q->sent_ns + read->lease.granted_ns;",
+     "q->sent_ns + (BUG && read->lease.granted_ns > 0 ? read->lease.wanted_ns : read->lease.granted_ns);"),
     ("client-holder-after-failed-write", "a write that failed may still commit during the mirror's later leases",
      "client/mirror/transactions.c", "if (st != ST_OK || is_missed) {", "if (!BUG && (st != ST_OK || is_missed)) {"),
 ]

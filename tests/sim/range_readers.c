@@ -2,6 +2,7 @@
  * member. Their clocks are the slowest that leases allow, and their messages
  * take no time, so they rely on each lease for as long as any mount could.
  *
+ * Some ask for long leases, as distant mounts do.
  * They also write, below /own/, under the holder IDs of their leases.
  *
  * A run fails if any member applies a change to a range during its lease,
@@ -70,6 +71,7 @@ struct range_readers {
     size_t ranges_count; /* this run leases only so many, from the end */
     struct range_reader readers[READERS];
     struct alarm alarms[MEMBERS_MAX];
+    struct event restart;
     uint64_t holders;                  /* the last holder ID */
     int64_t changed[count_of(ranges)]; /* the newest applied revision */
     int64_t writer_revision;           /* the last one that put WRITER_KEY */
@@ -183,6 +185,27 @@ static void hurry_writers(struct range_reader *r)
     }
 }
 
+static void restart_leader(struct sim *s, struct event *e)
+{
+    (void)e;
+    if (!s->healed && sim_leader(s) != NULL) {
+        squalls_restart(sim_leader(s), MS);
+    }
+}
+
+/* A sole member leads again as soon as it has started, and then only its own
+ * wait protects the long leases of its last process. */
+static void tempt_restart(struct range_reader *r)
+{
+    struct sim *s = r->sim;
+    struct range_readers *all = s->range_readers;
+    if (s->options.squalls && s->options.members == 1 &&
+        r->read.lease.granted_ns > 2 * all->lease_ns &&
+        prng_chance(&all->prng, 1, 4)) {
+        sim_at(s, &all->restart, s->now_ns + 1, restart_leader);
+    }
+}
+
 static void responded(struct kv_call *call)
 {
     struct range_reader *r = container_of(call, struct range_reader, read.call);
@@ -202,6 +225,7 @@ static void responded(struct kv_call *call)
         if (r->range + OWN_RANGES >= count_of(ranges)) {
             hurry_writers(r);
         }
+        tempt_restart(r);
     }
     pause_reader(r);
 }
@@ -233,7 +257,7 @@ static void request(struct sim *s, struct event *e)
                   .holder = r->holder,
                   .wanted_ns =
                       1 + (int64_t)prng_below(&all->prng,
-                                              3 * (uint64_t)all->lease_ns)}};
+                                              4 * (uint64_t)all->lease_ns)}};
     kv_range(replica_kv(m->replica), &r->read);
     member_turn(m);
 }
@@ -362,6 +386,9 @@ void range_readers_fini(struct sim *s)
     }
     for (size_t i = 0; all != NULL && i < MEMBERS_MAX; i++) {
         heap_remove(&s->events, &all->alarms[i].event.at);
+    }
+    if (all != NULL) {
+        heap_remove(&s->events, &all->restart.at);
     }
     free(all);
 }

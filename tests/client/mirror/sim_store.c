@@ -140,6 +140,9 @@ void sim_store_lease(struct kv_range_lease *lease)
 {
     lease->knows_holder = true;
     lease->granted_ns = sim_one_in(10) ? 0 : lease->wanted_ns;
+    if (lease->granted_ns > KV_RANGE_LEASE_NS && sim_one_in(3)) {
+        lease->granted_ns = KV_RANGE_LEASE_NS; /* as for a range in debt */
+    }
     sim.others_ns = sim_store_leased_ns(lease->holder);
     sim.holder = lease->holder;
     if (sim.leased_ns < sim.now_ns + lease->granted_ns) {
