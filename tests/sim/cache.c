@@ -260,7 +260,10 @@ void cache_start(struct member *m)
 
 void caches_init(struct sim *s)
 {
-    if (!s->options.read_leases || s->options.basic_faults) {
+    /* A restart outwaits a cache's leases, which hides a shorter wait. */
+    const bool lacks_mount = s->options.squalls && s->options.members == 1 &&
+                             hash_u64(s->options.seed) % 2 == 0;
+    if (!s->options.read_leases || s->options.basic_faults || lacks_mount) {
         return;
     }
     s->caches = xcalloc(1, sizeof *s->caches);
