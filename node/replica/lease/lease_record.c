@@ -10,6 +10,10 @@
 #define NS_PER_S  INT64_C(1000000000)
 #define NS_PER_MS INT64_C(1000000)
 
+/* When a lease ages, so do those that would within this time. Each would
+ * otherwise get a commit of its own. */
+#define AGE_EARLY_NS (250 * NS_PER_MS)
+
 /* How much the lease clock says now: never more than has passed. */
 static int64_t clock_ms(const struct replica *r)
 {
@@ -34,12 +38,12 @@ static bool needs_deadline(const struct lease *l)
 }
 
 /* The head of the list whose turn has come to age. */
-static struct lease *next_to_age(struct replica *r)
+static struct lease *next_to_age(struct replica *r, int64_t age_ns)
 {
     struct leases *t = &r->leases;
     while (!list_is_empty(&t->fresh)) {
         struct lease *l = container_of(t->fresh.next, struct lease, link);
-        if (lease_now(r) - l->renewed_ns < LEASE_AGE_NS) {
+        if (lease_now(r) - l->renewed_ns < age_ns) {
             return NULL;
         }
         if (needs_deadline(l) && !l->revoking) {
@@ -57,7 +61,7 @@ struct batch {
 };
 
 /* Takes leases off their lists, the touched ones first. */
-static void gather(struct replica *r, struct batch *b)
+static void gather(struct replica *r, struct batch *b, int64_t age_ns)
 {
     struct leases *t = &r->leases;
     b->count = 0;
@@ -69,7 +73,8 @@ static void gather(struct replica *r, struct batch *b)
     }
     b->touched_count = b->count;
     struct lease *l;
-    while (b->count < LEASE_RECORDS_MAX && (l = next_to_age(r)) != NULL) {
+    while (b->count < LEASE_RECORDS_MAX &&
+           (l = next_to_age(r, age_ns)) != NULL) {
         list_remove(&l->link);
         b->list[b->count] =
             (struct store_lease){.id = l->id, .deadline_ms = deadline_ms(r, l)};
@@ -138,13 +143,13 @@ static bool clock_is_due(const struct replica *r)
 void lease_checkpoint(struct replica *r)
 {
     must(r->leases.leads);
-    if (list_is_empty(&r->leases.touched) && next_to_age(r) == NULL &&
-        !clock_is_due(r)) {
+    const bool ages = next_to_age(r, LEASE_AGE_NS) != NULL;
+    if (list_is_empty(&r->leases.touched) && !ages && !clock_is_due(r)) {
         return;
     }
     struct batch *b = xmalloc(sizeof *b);
     do {
-        gather(r, b);
+        gather(r, b, LEASE_AGE_NS - (ages ? AGE_EARLY_NS : 0));
     } while (propose(r, b) && b->count == LEASE_RECORDS_MAX);
     free(b);
 }

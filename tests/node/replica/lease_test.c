@@ -180,6 +180,26 @@ TEST(lease, leases_that_are_renewed_often_cost_the_log_nothing)
     rig_end(&r);
 }
 
+/* Danger: leases that were granted one after another age one after another,
+ * each with a sync of its own. */
+TEST(lease, leases_that_age_share_their_commits)
+{
+    struct rig r = {0};
+    rig_start(&r);
+    rig_settle(&r);
+    for (int id = 1; id <= 200; id++) {
+        (void)ask(&r, KV_LEASE_GRANT, id, 600);
+        r.clock.now_ns += 5000000;
+    }
+    const size_t entries = r.disk.count;
+    for (int i = 0; i < 1000; i++) {
+        r.clock.now_ns += 5000000;
+        rig_settle(&r);
+    }
+    EXPECT_INT(r.disk.count - entries, 4); /* one for each 250 ms */
+    rig_end(&r);
+}
+
 /* Danger: a member that slept revokes at once what could not be renewed
  * meanwhile. */
 TEST(lease, time_in_which_the_member_did_not_run_does_not_count)
