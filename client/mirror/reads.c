@@ -3,6 +3,7 @@
 #include "client/mirror/requests.h"
 
 #include "client/client.h"
+#include "client/message.h"
 #include "lib/kv/locks.h"
 #include "lib/proto/extension.h"
 
@@ -145,6 +146,16 @@ static void copy_items(struct mirror_request *req, struct kv_range_result *r)
     r->items = items;
 }
 
+/* Returns true if the response of a forwarded read is worth keeping. A refusal
+ * may concern what is kept already. */
+static bool may_keep(const struct mirror_request *req, enum status st)
+{
+    if (st == ST_COMPACTED || st == ST_DENIED) {
+        mirror_past_clear(&req->mirror->past);
+    }
+    return st == ST_OK && req->epoch == req->mirror->epoch;
+}
+
 static void forward_range_done(struct kv_call *call)
 {
     struct mirror_request *req =
@@ -157,9 +168,18 @@ static void forward_range_done(struct kv_call *call)
         mirror_wait_for(req, 0);
         return;
     }
+    if (may_keep(req, call->status)) {
+        mirror_past_note(req->mirror, &range_of(req)->spec,
+                         &req->inner.range.result, false);
+    }
     range_of(req)->result = req->inner.range.result;
     copy_items(req, &range_of(req)->result);
     mirror_respond(req, call->status);
+}
+
+static bool only_reads(const struct kv_txn *txn)
+{
+    return !txn->is_probe && message_txn_is_read(&txn->spec);
 }
 
 static void forward_txn_done(struct kv_call *call)
@@ -174,6 +194,8 @@ static void forward_txn_done(struct kv_call *call)
         mirror_wait_for(req, 0);
         return;
     }
+    const struct kv_txn_spec *spec = &txn_of(req)->spec;
+    const bool keeps = may_keep(req, call->status) && only_reads(txn_of(req));
     txn_of(req)->result = req->inner.txn.result;
     for (size_t i = 0;
          call->status == ST_OK && i < txn_of(req)->result.results_count; i++) {
@@ -181,6 +203,10 @@ static void forward_txn_done(struct kv_call *call)
          * call. */
         struct kv_op_result *r =
             (struct kv_op_result *)(uintptr_t)&txn_of(req)->result.results[i];
+        if (keeps) {
+            mirror_past_note(req->mirror, &spec->success[i].range, &r->range,
+                             true);
+        }
         if (r->type == KV_OP_RANGE) {
             copy_items(req, &r->range);
         }
@@ -201,8 +227,39 @@ bool mirror_reads_history(const struct mirror_request *req)
     return false;
 }
 
+static bool recall(struct mirror_request *req, const struct kv_range_spec *spec,
+                   struct kv_range_result *ret)
+{
+    const bool is_known = mirror_past_find(req->mirror, spec, ret);
+    if (is_known) {
+        copy_items(req, ret);
+    }
+    return is_known;
+}
+
+static bool recall_txn(struct mirror_request *req)
+{
+    struct kv_txn *txn = txn_of(req);
+    const size_t count = txn->spec.success_count;
+    struct kv_op_result *results =
+        arena_new(&req->arena, count + 1, sizeof *results);
+    bool is_known = only_reads(txn);
+    for (size_t i = 0; is_known && i < count; i++) {
+        results[i].type = KV_OP_RANGE;
+        is_known = recall(req, &txn->spec.success[i].range, &results[i].range);
+    }
+    if (is_known) {
+        txn->result = (struct kv_txn_result){true, results, count};
+    }
+    return is_known;
+}
+
 static void forward_range(struct mirror_request *req)
 {
+    if (recall(req, &range_of(req)->spec, &range_of(req)->result)) {
+        mirror_respond(req, ST_OK);
+        return;
+    }
     req->inner.range = (struct kv_range){
         .call = {.done = forward_range_done, .timeout_ms = mirror_left_ms(req)},
         .spec = range_of(req)->spec};
@@ -212,6 +269,10 @@ static void forward_range(struct mirror_request *req)
 
 void mirror_forward_txn(struct mirror_request *req)
 {
+    if (recall_txn(req)) {
+        mirror_respond(req, ST_OK);
+        return;
+    }
     req->inner.txn = (struct kv_txn){
         .call = {.done = forward_txn_done, .timeout_ms = mirror_left_ms(req)},
         .is_probe = txn_of(req)->is_probe,
@@ -388,6 +449,10 @@ void mirror_read_range(struct mirror_request *req)
         return;
     } else if (mirror_query(&m->keys, &req->arena, &range->spec,
                             &range->result)) {
+        if (!range->spec.serializable &&
+            !mirror_past_is_confirmed(m, revision)) {
+            mirror_past_confirm(m, revision);
+        }
         mirror_respond(req, ST_OK);
     } else {
         mirror_fetch(req, range->spec.keys, range->spec.limit);

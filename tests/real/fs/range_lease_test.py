@@ -72,6 +72,27 @@ def a_mount_of_any_member_rarely_asks(base):
                 tap.wait_until(lambda: requests_for_stats(members, root + path) < 25, 60, "reads under a lease")
 
 
+@test(limit=180)
+def an_old_listing_serves_the_look_ups_of_its_files(base):
+    def listing(top):
+        return subprocess.run(["ls", "-lR", "--full-time", top], capture_output=True, text=True, check=True).stdout.replace(top, "")
+
+    def reads():
+        return sum(total(members, "grpc_server_started_total", method) for method in ('"Range"', '"Txn"'))
+    with served.Running(served.members_of(base, 1)) as members, mounted(base, members[0], "far") as root:
+        subprocess.run("mkdir -p d/e; touch d/e/f$(seq -s ' d/e/f' 100); chmod 600 d/e/f7", shell=True, cwd=root, check=True)
+        put(members[0], "/d/e/bare/key")
+        wanted, then = listing(root + "/d/e"), calls.revision(root)
+        at, before = "%s/.keelfs/at/%d/d/e" % (root, then), reads()
+        os.chmod(root + "/d/e/f7", 0o644)
+        expect_equal(listing(at), wanted)
+        expect(reads() - before < 100, "%d requests" % (reads() - before))
+        expect_equal(calls.errno_of(os.stat, at + "/f0"), "ENOENT")
+        remote.run("--endpoints", members[0].url, "compaction", str(then + 1), check=True)
+        expect_equal(calls.errno_of(calls.read, at + "/f7"), "ESTALE", "a compacted value")
+        expect_equal(calls.errno_of(os.stat, at + "/f8"), "ESTALE", "a look-up after that")
+
+
 @test(limit=180, soak="on a busy machine, the lease ends during the read")
 def reading_a_changed_file_takes_three_requests_at_any_depth(base):
     def is_cheap():
