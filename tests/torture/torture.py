@@ -1,6 +1,6 @@
 #!/usr/bin/python3
 """torture.py [--minutes M | --seconds S] [--members N] [--seed N] [--round-trip MS] [--mbit N] [--old PROGRAM]
-           [--think MS] [--tap]
+           [--mount-at MS]... [--think MS] [--tap]
 
 A cluster of real processes, each in a network namespace of its own and on a disk
 of its own, is killed, stopped, cut off, starved of space and robbed of power,
@@ -28,7 +28,7 @@ sys.path.insert(0, os.path.join(HERE, os.pardir, "etcd"))
 
 import jobs  # noqa: E402
 import workers  # noqa: E402
-from harness import calls, disks, rig, tap  # noqa: E402
+from harness import calls, disks, remote, rig, tap  # noqa: E402
 from judge import Append, Call, Hold, Wrong, judge, judge_appends, judge_jobs, judge_locks  # noqa: E402
 from wires import Wires  # noqa: E402
 
@@ -173,6 +173,7 @@ class Torture:
         self.base = rig.directory()
         self.wires = Wires(options.members, options.round_trip, options.mbit)
         self.members, self.faults, self.hung, self.pids, self.runners = [], {}, [], [], []
+        self.remotes, self.relays = [], []
         self.chosen = [f for f in self.FAULTS if not options.only or f.__name__ in options.only]
         for n in range(1, options.members + 1):
             base = os.path.join(self.base, str(n))
@@ -190,8 +191,10 @@ class Torture:
         for pid in self.runners:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(pid, signal.SIGKILL)
-        for m in self.members:
+        for m in self.remotes + self.members:
             m.close()
+        for relay in self.relays:
+            relay.communicate()
         self.wires.close()
 
     # --- faults: each lasts a while and heals ---
@@ -494,6 +497,17 @@ class Torture:
         os.makedirs(os.path.join(self.members[0].root, "t"), exist_ok=True)
         calls.put(os.path.join(self.members[0].root, "t", "%"), b"first:0:")  # the directory stays
         os.mkdir(os.path.join(self.members[0].root, jobs.FOLDER))
+        for number, round_trip in enumerate(self.o.mount_at):
+            self.mount_at(round_trip, os.path.join(self.base, "remote%d" % number))
+
+    def mount_at(self, round_trip, base):
+        self.relays.append(subprocess.Popen(
+            [sys.executable, os.path.join(HERE, "delay_relay.py"), str(round_trip), *(m.address for m in self.members)],
+            stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True))
+        os.makedirs(base)
+        self.remotes.append(remote.Remote(base, self.relays[-1].stdout.readline().strip()))
+        self.remotes[-1].spawn()
+        self.remotes[-1].wait_ready(30)
 
     def start_workers(self):
         stop = os.path.join(self.base, "stop")
@@ -501,8 +515,9 @@ class Torture:
         kinds = [(workers.ByApi, (n, addresses, self.o.seed * 100 + n)) for n in range(3)]
         kinds += [(workers.ByMount, (n, roots, self.o.seed * 100 + n)) for n in range(3, 6)]
         kinds += [(workers.ByLock, (n, addresses, self.o.seed * 100 + n)) for n in range(6, 9)]
+        kinds += [(workers.ByDistantMount, (n, [m.root], self.o.seed * 100 + n)) for n, m in enumerate(self.remotes, 9)]
         self.paths = [os.path.join(self.base, "history-%d" % i) for i in range(len(kinds))]
-        self.pids = [calls.in_child(workers.work, kind, arguments, stop, path, self.o.think / 1000)
+        self.pids = [calls.in_child(workers.work, kind, arguments, stop, path, self.o.think / 1000, bool(self.remotes))
                      for (kind, arguments), path in zip(kinds, self.paths)]
         # An old release may let a job run on without its lock.
         self.runners = [calls.in_child(jobs.run, self.base, lock, m, ",".join(addresses), stop, self.o.seed)
@@ -636,6 +651,10 @@ def report(t, history, slowest, took):
               % (lock, len(ran), sum(event == "failure" and job in ran for event, job, _ in events)))
     print("# %d faults: %s" % (sum(t.faults.values()), ", ".join(
         "%d %s" % (n, f) for f, n in sorted(t.faults.items()))))
+    for m, round_trip in zip(t.remotes, t.o.mount_at):
+        reads = [c.end - c.begin for c in history if isinstance(c, Call) and (c.where, c.kind, c.state) == (m.root, "read", "ok")]
+        print("# the mount %d ms away: %d reads, of which %d took no round trip"
+              % (round_trip, len(reads), sum(ns < round_trip * 1e6 for ns in reads)))
     print("# %d stores were repaired" % sum(calls.read(m.log).count(b"the previous store is kept") for m in t.members))
 
 
@@ -647,6 +666,8 @@ def main():
     flags.add_argument("--seed", type=int, default=tap.SEED)
     flags.add_argument("--round-trip", type=int, default=0, metavar="MS", help="delay the packets between members")
     flags.add_argument("--mbit", type=int, default=0, metavar="N", help="limit each link between members to N Mbit/s")
+    flags.add_argument("--mount-at", type=int, action="append", default=[], metavar="MS",
+                       help="add a remote mount with this round trip")
     flags.add_argument("--old", type=os.path.abspath, metavar="PROGRAM", help="run this keelfs on every second member")
     flags.add_argument("--think", type=int, default=0, metavar="MS", help="let each worker rest between its calls")
     flags.add_argument("--tap", action="store_true")
@@ -663,6 +684,7 @@ def main():
     replay += " --round-trip %d" % o.round_trip if o.round_trip else ""
     replay += " --mbit %d" % o.mbit if o.mbit else ""
     replay += " --think %d" % o.think if o.think else ""
+    replay += "".join(" --mount-at %d" % ms for ms in o.mount_at)
     replay += " --old " + o.old if o.old else ""
     try:
         if os.geteuid() != 0:
