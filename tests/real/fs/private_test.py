@@ -61,7 +61,8 @@ def a_new_files_unpublished_mode_admits_a_reader_on_its_machine(base):
     with served(base) as (_, roots):
         for number, root in enumerate(roots):
             # The reader is no descendant of the creator, and so does not share its write buffer.
-            creator = "import os; fd = os.open('f%d', os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600); os.fchmod(fd, 0o644); input('.')"
+            creator = "import os; fd = os.open('f%d', os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600); " \
+                      "os.fchmod(fd, 0o644); input('.')"
             with subprocess.Popen([sys.executable, "-c", creator % number], cwd=root, stdin=subprocess.PIPE,
                                   stdout=subprocess.PIPE) as process:
                 process.stdout.read(1)

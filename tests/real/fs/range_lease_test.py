@@ -75,7 +75,7 @@ def a_mount_of_any_member_rarely_asks(base):
 @test(limit=180)
 def an_old_listing_serves_the_look_ups_of_its_files(base):
     def listing(top):
-        return subprocess.run(["ls", "-lR", "--full-time", top], capture_output=True, text=True, check=True).stdout.replace(top, "")
+        return subprocess.check_output(["ls", "-lR", "--full-time", top], text=True).replace(top, "")
 
     def reads():
         return sum(total(members, "grpc_server_started_total", method) for method in ('"Range"', '"Txn"'))
