@@ -15,6 +15,7 @@
 #define METRICS_STALE_NS   (900 * REFRESH_NS)
 
 struct result {
+    struct overview *overview;
     struct buf json, metrics;
     int64_t at_ns;
 };
@@ -27,16 +28,25 @@ struct overview_cache {
     bool has_thread;
 };
 
+static void result_fini(struct result *r)
+{
+    if (r->overview != NULL) {
+        overview_fini(r->overview);
+        free(r->overview);
+    }
+    buf_fini(&r->json);
+    buf_fini(&r->metrics);
+}
+
 static void *collect(void *arg)
 {
     struct overview_cache *c = arg;
-    struct overview o;
-    overview_collect(c->dir, c->peer_url, OVERVIEW_TIMEOUT_MS, &o);
-    service_groups_gather(&o);
-    overview_write_metrics(&o, &c->next.metrics);
-    service_groups_diagnose(&o, SEVERITY_NOTE, NULL);
-    overview_write_json(&o, &c->next.json);
-    overview_fini(&o);
+    struct overview *o = c->next.overview = xcalloc(1, sizeof *o);
+    overview_collect(c->dir, c->peer_url, OVERVIEW_TIMEOUT_MS, o);
+    service_groups_gather(o);
+    overview_write_metrics(o, &c->next.metrics);
+    service_groups_diagnose(o, SEVERITY_NOTE, NULL);
+    overview_write_json(o, &c->next.json);
     c->next.at_ns = loop_now_ns();
     return NULL;
 }
@@ -46,8 +56,7 @@ static int64_t refresh(struct overview_cache *c, int64_t age_max_ns)
 {
     if (c->has_thread && pthread_tryjoin_np(c->thread, NULL) == 0) {
         c->has_thread = false;
-        buf_fini(&c->last.json);
-        buf_fini(&c->last.metrics);
+        result_fini(&c->last);
         c->last = c->next;
         c->next = (struct result){.at_ns = 0};
     }
@@ -67,6 +76,11 @@ void overview_cache_read(struct overview_cache *c, struct buf *to)
     if (refresh(c, REFRESH_NS) < STALE_NS) {
         buf_append(to, buf_bytes(&c->last.json));
     }
+}
+
+const struct overview *overview_cache_get(struct overview_cache *c)
+{
+    return refresh(c, REFRESH_NS) < STALE_NS ? c->last.overview : NULL;
 }
 
 void overview_cache_metrics(struct overview_cache *c, struct buf *to)
@@ -92,9 +106,7 @@ void overview_cache_free(struct overview_cache *c)
     if (c->has_thread) {
         must(pthread_join(c->thread, NULL) == 0);
     }
-    buf_fini(&c->last.json);
-    buf_fini(&c->next.json);
-    buf_fini(&c->last.metrics);
-    buf_fini(&c->next.metrics);
+    result_fini(&c->last);
+    result_fini(&c->next);
     free(c);
 }

@@ -5,6 +5,7 @@
 
 #include "lib/base/buf.h"
 
+struct overview;
 struct overview_cache;
 
 /* The arguments are those of overview_collect(), and are borrowed. */
@@ -16,6 +17,9 @@ void overview_cache_free(struct overview_cache *c);
 /* Appends the last overview as JSON if it is recent, and starts collecting the
  * next one. */
 void overview_cache_read(struct overview_cache *c, struct buf *to);
+/* Like overview_cache_read(), but returns the overview, or NULL. It is borrowed
+ * until the next call. */
+const struct overview *overview_cache_get(struct overview_cache *c);
 /* The same for its problems, as a Prometheus metric. */
 void overview_cache_metrics(struct overview_cache *c, struct buf *to);
 

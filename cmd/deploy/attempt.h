@@ -30,11 +30,15 @@ enum status attempt_begin(struct attempt *t, struct service *c,
 /* Stores the archive, unless an intact copy is stored already. */
 enum status attempt_upload(struct attempt *t, struct bytes archive,
                            struct fault *reterr) MUST_USE;
+/* Records the attempt in the key `attempt`, which only a commit deletes.
+ * `error` is the reason why it has failed, or "" at its beginning. */
+enum status attempt_record(struct attempt *t, const char *error,
+                           struct fault *reterr) MUST_USE;
 /* Begins the deployment's next step, in which `machines` run the release. */
 enum status attempt_advance(struct attempt *t, struct bytes machines,
                             struct fault *reterr) MUST_USE;
-/* Writes the release's ID to the key `stable`, deletes the key `trial` and
- * prunes old releases, all in one transaction. An empty message leaves the
+/* Writes the release's ID to the key `stable`, deletes `trial` and `attempt`,
+ * and prunes old releases, all in one transaction. An empty message leaves the
  * release's message as it is. ST_TIMEOUT: the outcome is
  * unknown. */
 enum status attempt_commit(struct attempt *t, const char *message,

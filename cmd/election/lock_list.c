@@ -2,9 +2,8 @@
  * the queues of `keelfs lock`, elections and etcd's clients. */
 
 #include <inttypes.h>
-#include <stdio.h>
-#include <stdlib.h>
 
+#include "admin/status/lock_claims.h"
 #include "cmd/common/holder_log.h"
 #include "cmd/common/listing.h"
 #include "cmd/ctl/binary_data.h"
@@ -14,33 +13,10 @@
 #include "cmd/discovery/commands.h"
 #include "cmd/local/local_machine.h"
 #include "cmd/local/short_author.h"
-#include "fs/lock/record.h"
-#include "lib/base/arena.h"
 #include "lib/base/text.h"
+#include "lib/kv/locks.h"
 
-/* A process that holds or awaits a lock. */
-struct claim {
-    struct bytes name, author;
-    const char *kind;
-    bool is_held;
-    bool is_queued; /* only the oldest claim of a queue is held */
-    int64_t order, lease;
-    uint32_t pid; /* 0: unknown */
-};
-
-static struct arena arena;
-static struct buf claims;
-
-static void add_claim(struct claim c, const Etcdserverpb__RangeResponse *r,
-                      size_t index)
-{
-    c.name = arena_copy(&arena, c.name);
-    c.lease = r->kvs[index]->lease;
-    if (index < r->n_authors) {
-        c.author = arena_copy(&arena, author_in(r->authors[index]));
-    }
-    buf_append(&claims, (struct bytes){(const uint8_t *)&c, sizeof c});
-}
+static struct lock_claims claims;
 
 /* Ends the process if the request has failed for another reason. */
 static bool is_allowed(const void *response, const char *why)
@@ -51,94 +27,39 @@ static bool is_allowed(const void *response, const char *why)
     return response != NULL;
 }
 
-/* Returns NULL if the user may not read those keys. */
-static const Etcdserverpb__RangeResponse *read_keys(struct kv_keys keys)
+/* Returns false if the user may not read those keys. */
+static bool add_keys(struct kv_keys keys)
 {
     const char *why = "";
     const Etcdserverpb__RangeResponse *r =
         RPC_TRY(&why, range, .key = data_of(keys.key),
                 .range_end = data_of(keys.end), .authors = true);
-    return is_allowed(r, why) ? r : NULL;
-}
-
-static void add_file_locks(void)
-{
-    const Etcdserverpb__RangeResponse *r = read_keys(KV_LOCKS);
-    if (r == NULL) {
-        ctl_note("file locks are left out, because this user may not read "
-                 "them; the file .keelfs/locks lists those of a mount");
-    }
     for (size_t i = 0; r != NULL && i < r->n_kvs; i++) {
-        struct fs_lock_record record = {0};
-        fs_lock_record_read(bytes_in(r->kvs[i]->value), &record);
-        for (size_t k = 0; k < record.held.count + record.waits.count; k++) {
-            const bool is_held = k < record.held.count;
-            const struct fs_lock *l =
-                is_held ? &record.held.locks[k]
-                        : &record.waits.locks[k - record.held.count];
-            /* A new waiter has no arrival in its first record. */
-            const int64_t arrival =
-                l->arrival > 0 ? (int64_t)l->arrival : r->kvs[i]->mod_revision;
-            add_claim((struct claim){.name = record.name,
-                                     .kind = fs_lock_kind_name(l->kind),
-                                     .is_held = is_held,
-                                     .order = is_held ? 0 : arrival,
-                                     .pid = l->pid},
-                      r, i);
-        }
-        fs_lock_table_fini(&record.held);
-        fs_lock_table_fini(&record.waits);
+        const struct kv_item item = {
+            .key = bytes_in(r->kvs[i]->key),
+            .value = bytes_in(r->kvs[i]->value),
+            .create_revision = r->kvs[i]->create_revision,
+            .mod_revision = r->kvs[i]->mod_revision,
+            .lease = r->kvs[i]->lease,
+            .author = i < r->n_authors ? author_in(r->authors[i]) : BYTES_NONE};
+        lock_claims_add(&claims, &item);
     }
+    return is_allowed(r, why);
 }
 
-/* A queue's keys are NAME/LEASE. Returns false if the user may not read the
- * lease's keys. */
+/* Returns false if the user may not read the lease's keys. */
 static bool add_queued(int64_t lease)
 {
-    char end[24];
-    const size_t size = (size_t)snprintf(end, sizeof end, "/%" PRIx64, lease);
     const char *why = "";
     const Etcdserverpb__LeaseTimeToLiveResponse *ttl =
         RPC_TRY(&why, lease_time_to_live, .id = lease, .keys = true);
-    if (!is_allowed(ttl, why)) {
-        return false;
-    }
-    for (size_t i = 0; i < ttl->n_keys; i++) {
+    for (size_t i = 0; ttl != NULL && i < ttl->n_keys; i++) {
         const struct bytes key = bytes_in(ttl->keys[i]);
-        const bool is_claim =
-            !kv_is_lock(key) && key.size >= size &&
-            bytes_equal(bytes_after(key, key.size - size), bytes_of(end));
-        const Etcdserverpb__RangeResponse *r =
-            is_claim ? read_keys((struct kv_keys){.key = key}) : NULL;
-        if (r != NULL && r->n_kvs > 0) {
-            add_claim((struct claim){.name = {key.data, key.size - size},
-                                     .kind = "lock",
-                                     .is_queued = true,
-                                     .order = r->kvs[0]->create_revision},
-                      r, 0);
+        if (lock_claims_is_entry(key, lease)) {
+            (void)add_keys((struct kv_keys){.key = key});
         }
     }
-    return true;
-}
-
-static int compare_locks(const struct claim *a, const struct claim *b)
-{
-    const int by_name = bytes_compare(a->name, b->name);
-    return by_name != 0 ? by_name : a->is_queued - b->is_queued;
-}
-
-static int compare_claims(const void *left, const void *right)
-{
-    const struct claim *a = left, *b = right;
-    const int64_t keys[] = {compare_locks(a, b), a->order - b->order,
-                            (a->lease > b->lease) - (a->lease < b->lease),
-                            (int64_t)a->pid - b->pid, strcmp(a->kind, b->kind)};
-    for (size_t i = 0; i < count_of(keys); i++) {
-        if (keys[i] != 0) {
-            return keys[i] < 0 ? -1 : 1;
-        }
-    }
-    return 0;
+    return is_allowed(ttl, why);
 }
 
 /* The cluster does not know that a holder is paused or killed, and may be out
@@ -163,7 +84,7 @@ static void warn_of_local_holders(void)
     }
 }
 
-static void show(const struct claim *c, struct listing *table)
+static void show(const struct lock_claim *c, struct listing *table)
 {
     scoped_buf name = {0}, machine = {0}, lease = {0}, holder = {0};
     const char *state = c->is_held ? "holds" : "waits";
@@ -199,7 +120,10 @@ int ctl_locks(const struct args *a)
         warn_of_local_holders();
     }
     session_begin(a);
-    add_file_locks();
+    if (!add_keys(KV_LOCKS)) {
+        ctl_note("file locks are left out, because this user may not read "
+                 "them; the file .keelfs/locks lists those of a mount");
+    }
     const char *why = "";
     const Etcdserverpb__LeaseLeasesResponse *leases =
         RPC_TRY(&why, lease_leases, 0);
@@ -211,22 +135,13 @@ int ctl_locks(const struct args *a)
         ctl_note("this user may not read all leases, so locks and elections "
                  "may be missing; run the command as root on a member");
     }
-    struct claim *all = (struct claim *)claims.data;
-    const size_t count = claims.size / sizeof *all;
-    if (count > 0) {
-        qsort(all, count, sizeof *all, compare_claims);
-    }
+    lock_claims_settle(&claims);
     result_open_array("locks");
-    for (size_t i = 0; i < count; i++) {
-        all[i].is_held |= all[i].is_queued &&
-                          (i == 0 || compare_locks(&all[i - 1], &all[i]) != 0);
-        /* A process can lock many ranges of a file. */
-        if (i == 0 || compare_claims(&all[i - 1], &all[i]) != 0) {
-            show(&all[i], &table);
-        }
+    for (size_t i = 0; i < claims.count; i++) {
+        show(&claims.all[i], &table);
     }
     result_close();
-    if (count == 0) {
+    if (claims.count == 0) {
         ctl_note("no locks were found");
     } else if (!result_is_wanted()) {
         listing_print(&table);

@@ -31,6 +31,7 @@ bool key_is_of_deployment(struct bytes key)
            matches(key, ROOT "*/releases", FNM_LEADING_DIR) ||
            matches(key, ROOT "*/messages", FNM_LEADING_DIR) ||
            matches(key, ROOT "*/stable", FNM_LEADING_DIR) ||
+           matches(key, ROOT "*/attempt", FNM_LEADING_DIR) ||
            matches(key, ROOT "*/trial", FNM_LEADING_DIR);
 }
 

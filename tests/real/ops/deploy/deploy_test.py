@@ -2,6 +2,7 @@
 """`keelfs deploy` and `keelfs agent`: releases, stages, and each failure in docs/guides/DEPLOY.md."""
 
 import itertools
+import json
 import os
 import pathlib
 import re
@@ -653,6 +654,27 @@ def a_megabyte_reaches_200_agents_in_30_seconds(base):
                  "%.1f MB to each other" % used)
         expect_equal(s.versions(), ["one"] * 200)
         tap.expect_rate(used[0] < 30, "the deployment took %.1f s" % used[0])
+
+
+@test(limit=180)
+def a_failed_deployment_stays_in_the_status_until_one_succeeds(base):
+    def failure():
+        return json.loads(s.keelfs("deploy", "app", "--status", "-w", "json"))["failed"]
+
+    with Site(base) as s:
+        s.start("a", "b")
+        s.launch(s.source("bad", "fail-reload")).ends(1)
+        s.launch("--status").ends(0, "\nfailed: %.8s at " % failure()["id"], "program=keelfs\n  a: ", "the reload says no")
+        s.launch(s.source("good"), "--dry-run").ends(0)
+        expect("the reload says no" in failure()["error"], "after a dry run")
+        deployer = s.paused(s.source("good"))
+        expect_equal(failure(), None, "during a deployment")
+        deployer.process.kill()
+        deployer.process.wait()
+        s.keelfs("del", "/deploy/app/trial")  # as the end of its lease does
+        expect("was killed" in failure()["error"], failure())
+        s.deploy("good")
+        expect_equal(failure(), None, "after a success")
 
 
 if __name__ == "__main__":

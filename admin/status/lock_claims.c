@@ -1,0 +1,140 @@
+#include "admin/status/lock_claims.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "fs/lock/record.h"
+
+#define VALUE_MAX 80
+
+static void add(struct lock_claims *l, struct lock_claim c,
+                const struct kv_item *item)
+{
+    c.key = arena_copy(&l->arena, c.key);
+    c.name = (struct bytes){c.key.data, c.name.size};
+    c.value = arena_copy(&l->arena, c.value);
+    c.author = arena_copy(&l->arena, item->author);
+    c.lease = item->lease;
+    l->all = arena_grow(&l->arena, l->all, l->count, &l->capacity, sizeof c);
+    l->all[l->count++] = c;
+}
+
+static void add_record(struct lock_claims *l, const struct kv_item *item)
+{
+    struct fs_lock_record record = {0};
+    fs_lock_record_read(item->value, &record);
+    for (size_t k = 0; k < record.held.count + record.waits.count; k++) {
+        const bool is_held = k < record.held.count;
+        const struct fs_lock *lock =
+            is_held ? &record.held.locks[k]
+                    : &record.waits.locks[k - record.held.count];
+        /* A new waiter has no arrival in its first record. */
+        const int64_t arrival =
+            lock->arrival > 0 ? (int64_t)lock->arrival : item->mod_revision;
+        add(l,
+            (struct lock_claim){.name = record.name,
+                                .key = record.name,
+                                .kind = fs_lock_kind_name(lock->kind),
+                                .is_held = is_held,
+                                .is_shared = !lock->exclusive,
+                                .order = is_held ? 0 : arrival,
+                                .pid = lock->pid},
+            item);
+    }
+    fs_lock_table_fini(&record.held);
+    fs_lock_table_fini(&record.waits);
+}
+
+/* Returns the size of "/LEASE" at the key's end, or 0. */
+static size_t suffix_size(struct bytes key, int64_t lease)
+{
+    char end[24];
+    const size_t size = (size_t)snprintf(end, sizeof end, "/%" PRIx64, lease);
+    const bool is_entry =
+        !kv_is_lock(key) && key.size >= size &&
+        bytes_equal(bytes_after(key, key.size - size), bytes_of(end));
+    return is_entry ? size : 0;
+}
+
+bool lock_claims_is_entry(struct bytes key, int64_t lease)
+{
+    return suffix_size(key, lease) > 0;
+}
+
+void lock_claims_add(struct lock_claims *l, const struct kv_item *item)
+{
+    const size_t suffix = suffix_size(item->key, item->lease);
+    const struct bytes value = item->value;
+    if (kv_is_lock(item->key)) {
+        add_record(l, item);
+    } else if (suffix > 0) {
+        add(l,
+            (struct lock_claim){
+                .name = {item->key.data, item->key.size - suffix},
+                .key = item->key,
+                .value = {value.data,
+                          value.size < VALUE_MAX ? value.size : VALUE_MAX},
+                .kind = "lock",
+                .is_queued = true,
+                .order = item->create_revision},
+            item);
+    }
+}
+
+static int compare_locks(const struct lock_claim *a, const struct lock_claim *b)
+{
+    const int by_name = bytes_compare(a->name, b->name);
+    return by_name != 0 ? by_name : a->is_queued - b->is_queued;
+}
+
+static int compare_claims(const void *left, const void *right)
+{
+    const struct lock_claim *a = left, *b = right;
+    const int64_t keys[] = {compare_locks(a, b), a->order - b->order,
+                            (a->lease > b->lease) - (a->lease < b->lease),
+                            (int64_t)a->pid - b->pid, strcmp(a->kind, b->kind)};
+    for (size_t i = 0; i < count_of(keys); i++) {
+        if (keys[i] != 0) {
+            return keys[i] < 0 ? -1 : 1;
+        }
+    }
+    return 0;
+}
+
+/* A lock waits for every older key below NAME/, so also for the entries of the
+ * locks below it. Their names follow its own in the sorted list. */
+static bool waits_for_nested(const struct lock_claims *l, size_t index)
+{
+    const struct lock_claim *c = &l->all[index];
+    for (size_t i = index + 1;
+         i < l->count && bytes_starts_with(l->all[i].name, c->name); i++) {
+        const struct lock_claim *other = &l->all[i];
+        if (other->is_queued && other->order < c->order &&
+            other->key.data[c->name.size] == '/') {
+            return true;
+        }
+    }
+    return false;
+}
+
+void lock_claims_settle(struct lock_claims *l)
+{
+    size_t count = 0;
+    if (l->count > 0) {
+        qsort(l->all, l->count, sizeof *l->all, compare_claims);
+    }
+    for (size_t i = 0; i < l->count; i++) {
+        struct lock_claim c = l->all[i];
+        struct lock_claim *last = count > 0 ? &l->all[count - 1] : NULL;
+        const bool is_first = last == NULL || compare_locks(last, &c) != 0;
+        c.is_held |= c.is_queued && is_first && !waits_for_nested(l, i);
+        if (is_first || compare_claims(last, &c) != 0) {
+            l->all[count++] = c;
+        } else {
+            /* A process can lock many ranges of a file. */
+            last->is_shared &= c.is_shared;
+        }
+    }
+    l->count = count;
+}
