@@ -263,6 +263,13 @@ static void submit(struct auth *base, struct auth_call *call)
 {
     struct node_auth *a = auth_of(base);
     call->result = (struct auth_result){0};
+    if (call->spec.op == AUTH_LOGIN && call->spec.no_password) {
+        struct auth_facts facts;
+        store_auth_facts(a->node->store, call->spec.user, &facts);
+        call->result.revision = facts.revision;
+        replica_auth(a->node->replica, call);
+        return;
+    }
     const bool hashes = has_password(&call->spec);
     if (!hashes && (call->spec.op > AUTH_LOGIN || !has_user(call))) {
         replica_auth(a->node->replica, call);

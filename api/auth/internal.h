@@ -19,8 +19,16 @@ struct api_auth {
     struct list early;
     size_t early_size; /* total size of the messages in `early` */
     struct loop_timer *retry_timer;
+    bool has_signed_out; /* the watchers must be checked */
 };
 
+/* A sign-out is replicated as a login whose token is the digest and a zero
+ * byte. */
+#define SIGN_OUT_SIZE 33
+
+/* Returns false unless the caller has a simple token. */
+bool api_identity_sign_out(const struct api_identity *i,
+                           uint8_t ret[SIGN_OUT_SIZE]);
 int64_t api_auth_now_s(void);
 void api_auth_digest(struct bytes token, uint8_t ret[32]);
 

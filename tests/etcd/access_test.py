@@ -80,6 +80,8 @@ def rows() -> dict[str, tuple[str, Any]]:
         "keelfspb.Maintenance/Owners": ("root", b""),
         "keelfspb.Maintenance/Quota": ("root", b""),
         "keelfspb.Maintenance/Overview": ("root", b""),
+        "keelfspb.Page/View": ("user", b""),
+        "keelfspb.Page/SignOut": ("user", None),  # only for callers that are refused, since it revokes the token
         "keelfspb.Maintenance/Erase": ("root", b""),
         upkeep + "Alarm": ("user", pb.AlarmRequest()),
         upkeep + "Status": ("user", pb.StatusRequest()),
