@@ -30,7 +30,7 @@ LIBRARIES = {
 }
 PACKAGES = sorted({*LIBRARIES, *LIBRARIES.values(), "linux-libc-dev"})
 # The web page's libraries are the same for all architectures, so the machine's own are compiled in.
-PAGE_LIBRARIES = ["libjs-codemirror", "node-js-yaml"]
+PAGE_LIBRARIES = ["libjs-codemirror", "node-js-yaml", "node-diff"]
 COMMON_LICENSES = Path("/usr/share/common-licenses")
 
 

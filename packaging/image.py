@@ -21,7 +21,7 @@ from typing import Any, BinaryIO
 SOURCE = Path(__file__).resolve().parent.parent
 MEDIA = "application/vnd.oci.image."
 DATA = "var/lib/keelfs"
-EMBEDDED = ["libarchive-dev", "libjs-codemirror", "node-js-yaml"]  # compiled into the program
+EMBEDDED = ["libarchive-dev", "libjs-codemirror", "node-js-yaml", "node-diff"]  # compiled into the program
 # The OCI platforms of the Debian architectures that OCI names differently.
 PLATFORMS = {"i386": {"architecture": "386"}, "ppc64el": {"architecture": "ppc64le"},
              "mips64el": {"architecture": "mips64le"}, "armhf": {"architecture": "arm", "variant": "v7"}}

@@ -12,6 +12,12 @@ export const DENIED = 7;
 export const COMPACTED = 11;
 const TIMEOUT = 4;
 const UNAVAILABLE = 14;
+export const UNAUTHENTICATED = 16;
+export const KEYS_MAX = 64; // in one transaction
+export const REQUEST_BYTES = 1 << 20; // of the values in one, apart from the largest
+export const VALUE_MAX = 8 << 20; // bytes that the page can write (API_PAGE_VALUE_TEXT in api/internal.h)
+const ALONE_MAX = 4; // reads
+const REPLY_MS = 60000;
 
 const NO_QUORUM = "This member has no quorum. Retry when a majority of the members is reachable.";
 const MEMBER_GONE = "The member does not respond. Check that it is running.";
@@ -36,12 +42,16 @@ export function setQuorum(hasQuorum) {
   }
 }
 
+// True if a write may have been committed although it failed.
+export const isInDoubt = error => error.isLost || error.code === TIMEOUT || /timed out/.test(error.message);
+
 // True if the member responded, but could not reach the cluster.
 export const isQuorumError = error => error.code === UNAVAILABLE || error.code === TIMEOUT;
 
 export const session = {
   token: "",
   isLink: false, // the page is served by `keelfs ui`, which asks for no password
+  isSignedOut: false, // the member refuses the token
   signIn: null, // shows the sign-in dialog; set by session.js
 };
 
@@ -54,11 +64,15 @@ async function refusal(response) {
     const { message, code } = JSON.parse(text);
     return new Refused(message ?? `The member responded with HTTP status ${response.status}.`, code);
   } catch {
-    return new Refused(text.trim() || `The member responded with HTTP status ${response.status}.`, 0);
+    // A proxy has answered in place of the member.
+    return Object.assign(new Refused(/^[^<]+$/.test(text) ? text.trim() : `The server responded with HTTP status ${response.status}.`, 0),
+      { isLost: response.status >= 500 });
   }
 }
 
-const isNobody = e => e.code === 16 || (e.code === 3 && e.message === "etcdserver: user name is empty");
+export const isNobody = e => e.code === UNAUTHENTICATED || (e.code === 3 && e.message.endsWith("user name is empty"));
+const lost = error => (error.name === "AbortError" ? error
+  : Object.assign(new Refused(session.isLink ? LINK_GONE : MEMBER_GONE, 0), { isLost: true }));
 
 // An author record (lib/kv/author.h) with only the program, in hexadecimal.
 const PROGRAM_TAG = 8;
@@ -81,15 +95,16 @@ async function open(path, body, { signal, local = false, quiet = false, program 
           ...(!local && { "Grpc-Metadata-Hasleader": "true" }), // fail at once instead of waiting for a leader
         },
         body,
-        signal,
+        signal: signal ?? (path === "watch" ? null : AbortSignal.timeout(REPLY_MS)),
       });
     } catch (error) {
-      throw error.name === "AbortError" ? error : new Refused(session.isLink ? LINK_GONE : MEMBER_GONE, 0);
+      throw lost(error);
     }
     if (response.ok) {
       return response;
     }
     const why = await refusal(response);
+    session.isLink ||= isNobody(why) && why.message.includes("'keelfs ui'");
     if (!isNobody(why) || quiet || session.isLink) {
       why.message = messages[why.message] || why.message.replace(/^etcdserver: /, "");
       throw why;
@@ -101,7 +116,10 @@ async function open(path, body, { signal, local = false, quiet = false, program 
 }
 
 export const call = async (path, request = {}, options = {}) =>
-  (await open(path, JSON.stringify(request), options)).json();
+  (await open(path, JSON.stringify(request), options)).json().catch(error => Promise.reject(lost(error)));
+
+// A view that the member computes with the code of a command (cmd/server/views.c).
+export const view = async request => JSON.parse((await call("page/view", request)).json);
 
 // A linearizable read, or a serializable one while there is no quorum.
 async function read(request, signal) {
@@ -118,13 +136,64 @@ async function read(request, signal) {
   return call("kv/range", { ...request, serializable: true }, { signal, local: true });
 }
 
+const gathered = new Map(); // groups of reads that are about to be sent
+
+// Answers reads of single keys without values from one listing.  A key beyond its end gets null.
+async function listTogether(requests) {
+  const keys = requests.map(request => decode(request.key));
+  const sorted = [...keys].sort();
+  const { header, more, kvs = [], extras, authors } = await read(
+    { ...requests[0], key: encode(sorted[0]), range_end: encode(sorted.at(-1) + "\0"), limit: 4 * KEYS_MAX, count_bounded: true });
+  return requests.map(({ key }, i) => {
+    const at = kvs.findIndex(kv => kv.key === key);
+    return at >= 0 ? { header, kvs: [kvs[at]], extras: [extras?.[at]], authors: [authors?.[at]] }
+      : more && keys[i] > decode(kvs.at(-1).key) ? null : { header };
+  });
+}
+
+// A transaction returns no attributes, sizes or authors.
+async function transactTogether(requests) {
+  const { header, responses } = await call("kv/txn", { success: requests.map(request => ({ request_range: request })) });
+  return responses.map(response => ({ ...response.response_range, header }));
+}
+
+// Sends the small reads that are made at the same time as one request.  If that fails, each is repeated alone.
+function readTogether(request) {
+  const id = request.keys_only ? `${request.revision} ${decode(request.key).replace(/[^/]*\/?$/, "")}` : "";
+  if (!gathered.has(id) || gathered.get(id).size === KEYS_MAX) {
+    const created = new Map();
+    gathered.set(id, created);
+    created.sent = Promise.resolve().then(() => {
+      gathered.delete(id);
+      return created.size <= ALONE_MAX ? [] : (id ? listTogether : transactTogether)([...created.keys()].map(text => JSON.parse(text))).catch(() => []);
+    });
+  }
+  const [group, text] = [gathered.get(id), JSON.stringify(request)];
+  if (!group.has(text)) {
+    const index = group.size;
+    group.set(text, group.sent.then(responses => responses[index] ?? read(request)));
+  }
+  return group.get(text);
+}
+
+// Maps the items with an asynchronous function, as many at a time as readTogether() combines.
+export async function mapInGroups(items, map, onProgress) {
+  const results = [];
+  while (results.length < items.length) {
+    onProgress?.(results.length);
+    results.push(...await Promise.all(items.slice(results.length, results.length + KEYS_MAX).map(item => map(item))));
+  }
+  return results;
+}
+
 // Reads a range of keys with their metadata.  `options` are further fields of the RangeRequest.
-export async function range(from, end, { signal, ...options } = {}) {
+// isSmall: the read may be combined with others; unless it has keys_only, it then returns no metadata.
+export async function range(from, end, { signal, isSmall, ...options } = {}) {
   const request = { key: encode(from), extended: true, authors: !options.scan, ...options };
   if (end !== null) {
     request.range_end = encode(end);
   }
-  const response = await read(request, signal);
+  const response = await (isSmall ? readTogether(request) : read(request, signal));
   const keys = (response.kvs || []).map((kv, i) => ({
     key: decode(kv.key),
     value: options.keys_only || options.scan ? null : decode(kv.value),
@@ -151,17 +220,27 @@ export async function range(from, end, { signal, ...options } = {}) {
 export const scan = (from, end, options) => range(from, end, { scan: true, ...options });
 
 export const valueAt = async (key, revision = 0) => (await range(key, null, { revision })).keys[0] ?? null;
+// Only the bytes of a key that exists.
+export const bytesAt = async (key, revision, isSmall) => (await range(key, null, { revision, isSmall })).keys[0].value;
 
 export const facts = async (key, revision = 0) =>
-  (await range(key, null, { keys_only: true, revision })).keys[0];
+  (await range(key, null, { keys_only: true, revision, isSmall: true })).keys[0];
 
 // Builds a compare that succeeds if the key's revision is still `seen`; 0 means that the key does not exist.
 export const unchanged = (key, seen) => ({ key: encode(key), result: "EQUAL", target: "MOD", mod_revision: seen });
 
+// Only a transaction's first value may exceed the member's limit on a request.
+export function transact(compare, operations, options) {
+  const sizeOf = operation => (operation.request_put ?? operation.request_put_attrs)?.value.length ?? 0;
+  const largest = operations.reduce((a, b) => (sizeOf(b) > sizeOf(a) ? b : a));
+  return sizeOf(largest) <= REQUEST_BYTES / 4 ? call("kv/txn", { compare, success: operations }, options)
+    : call("page/large-txn", { compare, success: [largest, ...operations.filter(one => one !== largest)] }, options);
+}
+
 // Changes a key if its revision is still `seen`.
 // Returns the new revision, or 0 if another client changed the key first.
 async function change(key, seen, operation) {
-  const response = await call("kv/txn", { compare: [unchanged(key, seen)], success: [operation] });
+  const response = await transact([unchanged(key, seen)], [operation]);
   return response.succeeded ? Number(response.header.revision) : 0;
 }
 
@@ -176,7 +255,7 @@ export const remove = (key, seen) =>
 
 // Sends the requests on a stream, and yields its responses as they arrive.
 export async function* stream(path, requests, signal) {
-  const response = await open(path, requests.map(r => JSON.stringify(r)).join("\n"), { signal, local: true });
+  const response = await open(path, requests.map(r => JSON.stringify(r)).join("\n"), { signal, local: true, quiet: true });
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
   let parts = [];
   try {

@@ -49,7 +49,7 @@ function linkRename(event, other) {
   if (event.partner && !isDeletion(event) && !isDeletion(other)) {
     event.replaces = other.replaces = true;
   } else if (mayReplace(event)) {
-    event.replaces = event.previous && !event.mayFollowGap ? !isDeletion(event.previous) : !!event.source.before;
+    event.replaces = event.previous ? !isDeletion(event.previous) : !!event.source.before;
   }
 }
 
@@ -145,16 +145,16 @@ export function fold(sources, named, horizon) {
 }
 
 // The version that a changeset replaced: null if there was none, and undefined until `source.before` has been read.
-export const versionBefore = ({ first }) => (creates(first) ? null : (!first.mayFollowGap && first.previous) || first.source.before);
+export const versionBefore = ({ first }) => (creates(first) ? null : first.previous || first.source.before);
 
 // True if only `source.before` can tell a new name from an exchange.
-export const mayHideExchange = ({ first }) => mayReplace(first) && !first.isAlong && !first.partner && (!first.previous || first.mayFollowGap);
+export const mayHideExchange = ({ first }) => mayReplace(first) && !first.isAlong && !first.partner && !first.previous;
 
 // The files on which the changeset had a net effect, in key order.
-export const netFiles = (set, named) => [...set.files.values()].filter(file => {
+export const netFiles = (set, prefix, named) => [...set.files.values()].filter(file => {
   const [old, now] = [versionBefore(file), file.last];
   return isDeletion(now) ? old !== null && (!old || old.lease === "0" || now.isAlong || file.key === named)
-    : (file.progress !== "unwritten" && !hasBursts(now)) || (now.otherName && !now.otherName.startsWith(named)) ||
+    : (file.progress !== "unwritten" && !hasBursts(now)) || (now.otherName && !now.otherName.startsWith(prefix)) ||
       !old || old.size !== now.size || old.sum !== now.sum || !hasSameAttributes(old, now);
 }).sort((a, b) => (a.key < b.key ? -1 : 1));
 

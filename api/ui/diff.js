@@ -2,51 +2,50 @@
 import { textOf } from "./bytes.js";
 import { concealed, count, el, size } from "./dom.js";
 import { XATTRS, describe, hasSameAttributes } from "./file.js";
+import { diffArrays } from "./index.mjs"; // jsdiff
 
 const TEXT_MAX = 1 << 20; // bytes
-const CELLS_MAX = 4e6; // in the longest-common-subsequence table
+const SEARCH_MS = 3000; // after which a comparison gives up
+const MISMATCHES_FREE = 20000; // a comparison with fewer never gives up, however slow the machine is
 const LINES_MAX = 1000; // shown
+const LONG_LINE = 200; // characters
 const AROUND = 3;
 
-// Returns a list of ["=", "-" or "+", line].  The diff is minimal unless that would exceed CELLS_MAX.
-export function compare(old, now) {
-  let begin = 0;
-  let end = 0;
-  while (begin < old.length && begin < now.length && old[begin] === now[begin]) {
-    begin++;
+// Returns a list of ["=", "-" or "+", line], or null if that takes too long.  The lines include their endings.
+function compare(old, now) {
+  const [a, b] = [old, now].map(text => text.match(/[^\n]*\n|[^\n]+/g) ?? []);
+  if (a.length === 0 || b.length === 0) {
+    return [...a.map(line => ["-", line]), ...b.map(line => ["+", line])];
   }
-  while (end < old.length - begin && end < now.length - begin && old.at(-1 - end) === now.at(-1 - end)) {
-    end++;
-  }
-  const a = old.slice(begin, old.length - end);
-  const b = now.slice(begin, now.length - end);
-  const lines = old.slice(0, begin).map(line => ["=", line]);
-  if (a.length * b.length > CELLS_MAX) {
-    lines.push(...a.map(line => ["-", line]), ...b.map(line => ["+", line]));
-  } else {
-    const width = b.length + 1;
-    const same = new Uint32Array((a.length + 1) * width); // lines that a[i..] and b[j..] have in common
-    for (let i = a.length - 1; i >= 0; i--) {
-      for (let j = b.length - 1; j >= 0; j--) {
-        same[i * width + j] = a[i] === b[j] ? same[(i + 1) * width + j + 1] + 1
-          : Math.max(same[(i + 1) * width + j], same[i * width + j + 1]);
-      }
+  // Debian 12's jsdiff has no limit of its own.
+  const [deadline, tooSlow] = [performance.now() + SEARCH_MS, new Error()];
+  let mismatches = 0;
+  const comparator = (x, y) => {
+    if (x !== y && ++mismatches + Math.abs(a.length - b.length) > MISMATCHES_FREE && performance.now() > deadline) {
+      throw tooSlow;
     }
-    for (let i = 0, j = 0; i < a.length || j < b.length;) {
-      if (i < a.length && j < b.length && a[i] === b[j]) {
-        lines.push(["=", a[i++]]);
-        j++;
-      } else if (j === b.length || (i < a.length && same[(i + 1) * width + j] >= same[i * width + j + 1])) {
-        lines.push(["-", a[i++]]);
-      } else {
-        lines.push(["+", b[j++]]);
-      }
+    return x === y;
+  };
+  try {
+    return diffArrays(a, b, { comparator }).flatMap(({ added, removed, value }) => value.map(line => [added ? "+" : removed ? "-" : "=", line]));
+  } catch (error) {
+    if (error !== tooSlow) {
+      throw error;
     }
+    return null;
   }
-  return [...lines, ...old.slice(old.length - end).map(line => ["=", line])];
 }
 
-const linesOf = text => (text === "" ? [] : text.replace(/\n$/, "").split("\n"));
+// A changed line shows its ending if that is unusual.  A long one begins shortly before it differs from `other`.
+function lineText(sign, line, other = "") {
+  let same = 0;
+  while (same < line.length && line[same] === other[same]) {
+    same++;
+  }
+  const text = (same > LONG_LINE ? "…" + line.slice(same - LONG_LINE / 4) : line).replace(/\n$/, "");
+  return sign === "=" ? text.slice(0, LONG_LINE).replace(/\r$/, "") + (text.length > LONG_LINE ? "…" : "")
+    : text.replaceAll("\r", "␍") + (line.endsWith("\n") ? "" : " (no final newline)");
+}
 
 // Compares the attributes and values of two revisions of a key.  Either is null if the key did not exist.
 export function difference(old, now) {
@@ -67,7 +66,11 @@ function valueDifference(old, now) {
     return el("p.empty", {}, `The values are binary or too large to compare: ${
       old === null ? "none" : size(old.length)} before, ${now === null ? "none" : size(now.length)} after.`);
   }
-  const all = compare(linesOf(a), linesOf(b));
+  const all = compare(a, b);
+  if (!all) {
+    return el("p.wrong", {}, "The comparison gave up, because the values differ in too many lines. Use 'keelfs diff'.");
+  }
+  const endsDiffer = old !== null && now !== null && a.endsWith("\n") !== b.endsWith("\n");
   const near = new Set();
   all.forEach(([sign], i) => {
     for (let n = i - AROUND; sign !== "=" && n <= i + AROUND; n++) {
@@ -75,23 +78,24 @@ function valueDifference(old, now) {
     }
   });
   const rows = [];
-  let left = 0;
+  let [left, isCut] = [0, false];
   const skipped = () => left > 0 && rows.push(el("div.skipped", {}, `${count(left, "unchanged line")}`));
   all.forEach(([sign, line], i) => {
-    if (!near.has(i)) {
+    if (!near.has(i) || rows.length >= LINES_MAX) {
       left++;
+      isCut ||= sign !== "=";
       return;
     }
     skipped();
     left = 0;
+    const [otherSign, other] = all[sign === "-" ? i + 1 : i - 1] ?? [];
+    const text = lineText(sign, endsDiffer ? line : line.replace(/\n?$/, "\n"), sign !== "=" && otherSign === (sign === "-" ? "+" : "-") ? other : "");
     rows.push(el(`${{ "-": "del", "+": "ins", "=": "div" }[sign]}.line`, {},
-      el("span.sign", {}, sign === "=" ? " " : sign), line.slice(0, 5000) || " "));
+      el("span.sign", {}, sign === "=" ? " " : sign), text || " "));
   });
-  skipped();
-  if (a.endsWith("\n") !== b.endsWith("\n") && old !== null && now !== null) {
-    rows.push(el("div.skipped", {}, b.endsWith("\n") ? "final newline added" : "final newline removed"));
-  }
-  const more = rows.length - LINES_MAX;
-  return el(".diff", { role: "group", "aria-label": "Difference" }, rows.slice(0, LINES_MAX),
-    more > 0 ? el("div.skipped", {}, `${count(more, "more line")}`) : null);
+  const [removed, added] = ["-", "+"].map(wanted => all.filter(([sign]) => sign === wanted).length);
+  isCut || skipped();
+  return el(".diff", { role: "group", "aria-label": "Difference" }, isCut
+    ? el("div.skipped", {}, `${count(removed, "line")} removed and ${added.toLocaleString("en")} added. Only the first are shown; 'keelfs diff' prints all.`)
+    : null, rows);
 }

@@ -5,8 +5,8 @@ export function el(name, properties = {}, ...children) {
   const element = document.createElement(tag || "div");
   element.className = classes.join(" ");
   for (const [key, value] of Object.entries(properties)) {
-    if (key.startsWith("on")) {
-      element.addEventListener(key.slice(2), value);
+    if (key.startsWith("on") || key === "identity") {
+      element[key] = value;
     } else if (value !== null && value !== false && value !== undefined) {
       element.setAttribute(key, value === true ? "" : value);
     }
@@ -18,6 +18,46 @@ export function el(name, properties = {}, ...children) {
 // Replaces the element's children, skipping those that are null.
 export const fill = (element, ...children) =>
   element.replaceChildren(...children.flat().filter(child => child !== null && child !== undefined));
+
+const isAlike = (old, node) => old?.nodeName === node.nodeName && !node.isConnected;
+
+// Makes `old` equal to `node`, and returns the one that is to be on the page.
+function merge(old, node) {
+  if (!isAlike(old, node)) {
+    return node;
+  }
+  if (node instanceof Text) {
+    return old.data === node.data ? old : Object.assign(old, { data: node.data });
+  }
+  for (const name of new Set([...old.getAttributeNames(), ...node.getAttributeNames()])) {
+    if (old.getAttribute(name) !== node.getAttribute(name)) {
+      node.hasAttribute(name) ? old.setAttribute(name, node.getAttribute(name)) : old.removeAttribute(name);
+    }
+  }
+  old.onclick = node.onclick;
+  redraw(old, [...node.childNodes]);
+  return old;
+}
+
+// Like fill(), but changes only what differs, so that the focus, a selection and scroll positions stay.  An element
+// with the property `identity` is not looked into: the one that has the same identity stays as it is.
+export function redraw(element, ...children) {
+  const olds = [...element.childNodes];
+  const known = new Map(olds.map(old => [old.identity, old]));
+  const others = olds.filter(old => old.identity === undefined).reverse();
+  const nodes = children.flat(2).filter(child => child !== null && child !== undefined).map(child => {
+    const node = child instanceof Node ? child : new Text(child);
+    const same = node.identity === undefined ? merge(others.pop(), node) : known.get(node.identity);
+    known.delete(node.identity);
+    return same ?? node;
+  });
+  const staying = new Set(nodes);
+  olds.filter(old => !staying.has(old)).forEach(old => old.remove());
+  let next = element.firstChild;
+  for (const node of nodes) {
+    node === next ? (next = next.nextSibling) : element.insertBefore(node, next);
+  }
+}
 
 export const button = (text, onclick, properties = {}) =>
   el("button", { type: "button", onclick, ...properties }, text);
@@ -48,7 +88,7 @@ export function time(ns, form = "short") {
   if (!ns) {
     return null;
   }
-  const at = new Date(Number(BigInt(ns) / 1000000n));
+  const at = new Date(Math.floor(Number(ns) / 1e6));
   const text = timeText(at);
   const today = form === "short" && at.toDateString() === new Date().toDateString();
   return el("time", { datetime: at.toISOString(), title: text }, today ? text.split(" ")[1] : text);
@@ -76,23 +116,30 @@ export function machineOf(text) {
   return machineNames.get(user?.match(/^keelfs\.machine\.(.+)/)?.[1]) ?? (address ? host ?? address : member);
 }
 
-// The author of a revision, as `keelfs changes` shows it; null if it is not known.  A click shows the member's whole text.
+// The parts of an author as `keelfs changes` shows it.  machineWith(id) and strong(part) render those parts.
+function shortAuthor(text, machineWith, strong) {
+  const { member, user, cause, address, host, uid, login, program, person } = authorFields(text);
+  const machine = member === "default" ? host : member;
+  const id = user?.match(/^keelfs\.machine\.(.+)/)?.[1];
+  const verified = id ? machineWith(id) : user ?? address ?? cause ?? "unknown";
+  const name = person ?? login ?? (uid && `uid ${uid}`);
+  const place = !name ? [] : address ? [" via ", verified] : [machine && ` on ${machine}`];
+  // A machine chooses its name, which alone would look like a user's.
+  const who = id && !name ? [strong("unknown"), " via ", verified] : [strong(name ?? verified), ...place];
+  return [...who, program && `, ${program.match(/^keelfs-(undo|revert)-/)?.[1] ?? program}`];
+}
+
+export const authorText = text => shortAuthor(text, machineName, part => part).join("");
+
+// The author of a revision; null if it is not known.  A click shows the member's whole text.
 export function author(text) {
   if (!text) {
     return null;
   }
-  const { member, user, cause, address, host, uid, login, program, person } = authorFields(text);
-  const machine = member === "default" ? host : member;
-  const id = user?.match(/^keelfs\.machine\.(.+)/)?.[1];
-  const verified = id ? el("span", { "data-machine": id }, machineName(id)) : user ?? address ?? cause ?? "unknown";
-  const name = person ?? login ?? (uid && `uid ${uid}`);
-  const place = !name ? [] : address ? [" via ", verified] : [machine && ` on ${machine}`];
-  // A machine chooses its name, which alone would look like a user's.
-  const who = id && !name ? [el("strong", {}, "unknown"), " via ", verified] : [el("strong", {}, name ?? verified), ...place];
-  const short = [...who, program && `, ${program.match(/^keelfs-(undo|revert)-/)?.[1] ?? program}`];
+  const short = shortAuthor(text, id => el("span", { "data-machine": id }, machineName(id)), part => el("strong", {}, part));
   const whole = el("span", { hidden: true }, " ", text);
   const toggle = event => (event.currentTarget.ariaExpanded = !whole.toggleAttribute("hidden"));
-  return el("span.author", {}, "by ", button(short, toggle, { title: "Show all fields", "aria-expanded": "false" }), whole);
+  return el("span.author", { identity: text }, "by ", button(short, toggle, { title: "Show all fields", "aria-expanded": "false" }), whole);
 }
 
 let timer;
@@ -106,28 +153,34 @@ export function notice(text) {
 }
 
 // Opens a dialog with a form.  If submit() throws, the error is shown and the dialog stays open.
-// Resolves to what submit() returned, or to undefined when it was cancelled.
+// Resolves to what submit() returned, or to undefined when it was cancelled, which is impossible while submit() runs.
+// submit() gets a function that shows its progress.
 export function ask(title, fields, action, submit, properties = {}) {
   return new Promise(resolve => {
     const why = el("p.wrong", { role: "alert" });
     const go = el("button.main", { type: "submit" }, action);
-    const form = el("form", { method: "dialog" }, el("h2", {}, title), ...fields, why,
-      el(".actions", {}, button("Cancel", () => dialog.close()), go));
-    const dialog = el("dialog", { "aria-label": title, ...properties }, form);
+    const [progress, cancel] = [el("p.state", { role: "status" }), button("Cancel", () => dialog.close())];
+    const form = el("form", { method: "dialog" }, el("h2", {}, title), ...fields, why, progress, el(".actions", {}, cancel, go));
+    const stay = event => go.disabled && event.preventDefault();
+    const dialog = el("dialog", { "aria-label": title, oncancel: stay, ...properties }, form);
+    addEventListener("beforeunload", stay);
     let result;
     form.addEventListener("submit", async event => {
       event.preventDefault();
-      go.disabled = true;
+      go.disabled = cancel.disabled = true;
+      fill(why);
       try {
-        result = await submit(form);
+        result = await submit(text => fill(progress, text));
         dialog.close();
       } catch (error) {
         why.textContent = error.message;
       }
-      go.disabled = false;
+      go.disabled = cancel.disabled = false;
+      fill(progress);
     });
     dialog.addEventListener("close", () => {
       dialog.remove();
+      removeEventListener("beforeunload", stay);
       resolve(result);
     });
     document.body.append(dialog);
@@ -146,7 +199,7 @@ export function table(label, names, rows) {
 
 // Stands in for private contents, which are not put on the page until the user asks for them.
 export function concealed(what, reveal) {
-  const element = el("div", {}, el(".concealed", {}, el("span", {}, "Only its owner may read this file."),
+  const element = el("div", { identity: what }, el(".concealed", {}, el("span", {}, "Only its owner may read this file."),
     button(`Show the ${what}`, () => fill(element, reveal()))));
   return element;
 }

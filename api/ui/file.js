@@ -85,7 +85,7 @@ const u32 = n => String.fromCharCode(n & 255, n >>> 8 & 255, n >>> 16 & 255, n >
 // The times are valid only for the value with this checksum.
 export const withTimesFor = (fields, sum) => fields.map(one => (one.tag === TIMES ? { ...one, bytes: one.bytes.slice(0, -4) + u32(sum) } : one));
 
-function crc32c(bytes) {
+export function crc32c(bytes) {
   let sum = ~0;
   for (let i = 0; i < bytes.length; i++) {
     sum ^= bytes.charCodeAt(i);

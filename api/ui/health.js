@@ -15,7 +15,8 @@ let nextAt = 0;
 
 // Fetches /metrics.  Samples are looked up by their full name, such as name{label="x"}.
 export async function readMetrics(signal) {
-  const response = await fetch("../metrics", { headers: session.isLink ? { Authorization: session.token } : {}, signal });
+  const response = await fetch("../metrics", { headers: session.isLink ? { Authorization: session.token } : {}, signal })
+    .catch(() => Promise.reject(new Error("The member does not send its metrics.")));
   const found = new Map();
   for (const line of (await response.text()).split("\n")) {
     const at = line.lastIndexOf(" ");

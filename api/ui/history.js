@@ -2,10 +2,12 @@
 import { COMPACTED, facts, stream } from "./api.js";
 import { encode } from "./bytes.js";
 import { difference } from "./diff.js";
-import { author, button, el, fill, size, time } from "./dom.js";
+import { author, button, el, fill, notice, redraw, size, time } from "./dom.js";
 import { describe, fileAt } from "./file.js";
+import { missesAim } from "./pointer.js";
 
 const PAGE = 20;
+const NO_OLDER = "No older revisions.";
 
 // The deletions of a key, newest first.  The progress response follows the last one.
 async function deletionsFrom(key, from) {
@@ -30,9 +32,9 @@ async function deletionsFrom(key, from) {
 
 // The revisions of a key, newest first.  Range requests lead from each value to the previous one;
 // only a watch reports when the key was deleted.
-async function* history(key) {
+async function* history(key, newest = 0) {
   let deleted = null;
-  for (let at = 0; at >= 0;) {
+  for (let at = newest; at >= 0;) {
     let one = await facts(key, at);
     if (!one) {
       deleted ??= await deletionsFrom(key, 1);
@@ -46,16 +48,34 @@ async function* history(key) {
   }
 }
 
+// Appends a page of the source to `entries`, but none after the revision `last`.  Returns a text if the history has ended.
+async function read(source, entries, last) {
+  try {
+    for await (const entry of source) {
+      if (entries.push(entry) === PAGE || entry.revision === last) {
+        return null;
+      }
+    }
+    return NO_OLDER;
+  } catch (error) {
+    if (error.code !== COMPACTED) {
+      throw error;
+    }
+    return "Older revisions have been compacted.";
+  }
+}
+
 const whatOf = entry => (entry.isDeletion ? "deleted" : entry.version === 1 ? "created" : "changed");
 
-// goBack(revision) restores a revision; it is null if the user may not write the key.
+// goBack(revision) restores a revision.
 export class History {
   constructor(key, goBack) {
     this.key = key;
     this.goBack = goBack;
-    this.source = history(key);
+    this.entries = []; // newest first
+    this.end = null; // why there are no older ones
     this.rows = el("ol.history");
-    this.more = button("Older revisions", () => this.page());
+    this.more = button("Older revisions", () => this.page().catch(error => notice(error.message)), { hidden: true });
     [this.from, this.to] = ["The older revision", "The newer revision"].map(label =>
       el("select", { "aria-label": label, onchange: () => this.compare() }));
     this.chooser = el("p.compare", { hidden: true }, "Revision ", this.from, " compared with ", this.to);
@@ -64,42 +84,56 @@ export class History {
       this.rows, this.more, this.chooser, this.result);
   }
 
-  async page() {
-    this.more.disabled = true;
-    let end = null;
-    try {
-      for (let i = 0; i < PAGE && end === null; i++) {
-        const { value, done } = await this.source.next();
-        if (done) {
-          end = this.rows.childElementCount > 0 ? "No older revisions." : "This key has no history.";
-        } else {
-          this.add(value);
-        }
-      }
-    } catch (error) {
-      end = error.code === COMPACTED ? "Older revisions have been compacted." : error.message;
+  // Adds the revisions that are newer than the listed ones.  After many, the list begins again.
+  async refresh(mayRestore) {
+    const [news, newest] = [[], this.entries[0]?.revision];
+    const end = await read(history(this.key), news, newest);
+    if (news.at(-1)?.revision === newest && newest !== undefined) {
+      this.entries.unshift(...news.slice(0, -1));
+    } else {
+      Object.assign(this, { entries: news, end });
     }
-    this.more.disabled = false;
-    if (end !== null) {
-      this.more.remove();
-      this.rows.append(el("li.empty", {}, end));
+    this.mayRestore = mayRestore;
+    this.draw();
+  }
+
+  async page() {
+    const [{ entries }, older] = [this, []];
+    this.more.disabled = true;
+    try {
+      const end = await read(history(this.key, entries.at(-1).revision - 1), older);
+      entries.push(...older);
+      this.end = entries === this.entries ? end : this.end;
+      this.draw();
+    } finally {
+      this.more.disabled = false;
     }
   }
 
-  add(entry) {
-    const isNow = this.rows.childElementCount === 0;
+  draw() {
+    const { entries, end } = this;
+    const chosen = [this.from, this.to].map(select => select.value);
+    // A compared revision stays among the choices even if it is no longer listed.
+    const revisions = [...new Set([...entries.map(entry => entry.revision), ...chosen.filter(Boolean).map(Number)])];
+    [this.from, this.to].forEach((select, i) => {
+      redraw(select, revisions.map(revision => el("option", { identity: revision, value: revision }, String(revision))));
+      select.value = chosen[i];
+    });
+    redraw(this.rows, entries.map((entry, i) => this.row(entry, i === 0)),
+      end === null ? null : el("li.empty", {}, entries.length === 0 && end === NO_OLDER ? "This key has no history." : end));
+    this.more.hidden = end !== null;
+  }
+
+  row(entry, isNow) {
     const name = `Revision ${entry.revision}`;
-    for (const select of [this.from, this.to]) {
-      select.append(el("option", { value: entry.revision }, String(entry.revision)));
-    }
-    this.rows.append(el("li", {},
+    const restore = event => event.detail > 1 || missesAim(event) || this.goBack(entry.revision);
+    return el("li", { identity: [entry.revision, isNow, this.mayRestore].join() },
       el("span.when", {}, time(entry.time, "full")),
       el("span.what", {}, `${name}${isNow ? " (current)" : ""}, ${whatOf(entry)}${entry.isDeletion ? "" : ", " + size(entry.size)}`,
         entry.isDeletion || !entry.attrs ? null : el("span.how", {}, describe(entry)), author(entry.author)),
       isNow ? null : el(".actions", {},
         button("Compare", () => this.compare(entry), { "aria-label": `Compare ${name} with the newest` }),
-        entry.isDeletion || !this.goBack ? null
-          : button("Restore", () => this.goBack(entry.revision), { "aria-label": `Restore ${name}` }))));
+        entry.isDeletion || !this.mayRestore ? null : button("Restore", restore, { "aria-label": `Restore ${name}` })));
   }
 
   async compare(entry) {

@@ -1,14 +1,13 @@
 // The Keys view: the tree of keys, next to the selected key or folder.
-import { put } from "./api.js";
+import { put, valueAt } from "./api.js";
 import { bytesOf, endOf, linkTo, nameOf, textOf } from "./bytes.js";
 import { ask, button, el, field, fill, notice } from "./dom.js";
 import { confirmSyntax } from "./editor.js";
 import { folderView } from "./folder.js";
-import { listen, live } from "./live.js";
 import { Search } from "./search.js";
 import { mayRead, readable, user } from "./session.js";
 import { Tree } from "./tree.js";
-import { KeyView } from "./value.js";
+import { KeyView, confirmPlace } from "./value.js";
 
 const isNarrow = () => matchMedia("(max-width: 48rem)").matches;
 
@@ -43,7 +42,6 @@ export class KeysView {
     } }, find, el("button", { type: "submit" }, "Search"), button("New key", () => this.create("")));
     this.side = el("div.side", {}, form, this.place);
     this.element = el("div.keys", {}, this.side, this.detail);
-    listen(news => news.forEach(change => change.revision > live.start && this.tree.onChange(change)));
     addEventListener("beforeunload", event => [this.view, ...this.typed.values()].some(view => view?.isTyped) && event.preventDefault());
     this.plant(roots());
   }
@@ -69,7 +67,7 @@ export class KeysView {
     this.search?.stop();
     this.search = text === "" ? null : new Search(text);
     fill(this.place, this.search?.element ??
-      (this.tree.roots.length > 0 ? this.tree.element : el("p.empty", {}, "You have no permission to read any key.")));
+      (this.tree.roots.length > 0 ? this.tree.follower.element : el("p.empty", {}, "You have no permission to read any key.")));
   }
 
   async create(folder) {
@@ -77,25 +75,25 @@ export class KeysView {
     name.value = textOf(folder) || "/";
     // A key that is typed or pasted with its own slash replaces the proposed one.
     name.addEventListener("input", () => folder === "" && (name.value = name.value.replace(/^\/\//, "/")), { once: true });
-    const value = el("textarea", { rows: "6", spellcheck: "false" });
+    const value = el("textarea", { rows: "6", spellcheck: "false" }, this.draft);
     const key = await ask("New key", [field("Key", name), field("Value", value)], "Create", async () => {
       const bytes = bytesOf(name.value);
+      if (!await confirmPlace(bytes)) {
+        throw new Error("The key was not created. Choose another name.");
+      }
       if (!await confirmSyntax(bytes, bytesOf(value.value))) {
         throw new Error("The key was not created. Correct the value.");
       }
-      if ((await put(bytes, bytesOf(value.value), 0)) === 0) {
+      // An earlier attempt may have lost its reply.
+      if ((await put(bytes, bytesOf(value.value), 0)) === 0 && (await valueAt(bytes))?.value !== bytesOf(value.value)) {
         throw new Error("This key already exists. Choose another name.");
       }
       return bytes;
     });
+    this.draft = key ? "" : value.value; // Cancel or Escape loses no text
     if (key) {
       location.hash = linkTo(key);
     }
-  }
-
-  // Enables or disables the buttons, and replaces what was read from the replica.
-  onQuorum() {
-    this.view?.load();
   }
 
   // `kind` is "keys" or "folder", as in the URL fragment.

@@ -1,18 +1,13 @@
-// The Leases view: leases with their keys, and the locks and elections that those keys represent.
-import { DENIED, call, range } from "./api.js";
-import { INTERNAL, decode, endOf, linkTo, nameOf } from "./bytes.js";
-import { author, button, count, el, fill, machineOf, table } from "./dom.js";
+// The Locks view: the claims that `keelfs locks` lists, and the leases with their keys.
+import { DENIED, call, view } from "./api.js";
+import { INTERNAL, decode, linkTo, nameOf } from "./bytes.js";
+import { Follower } from "./current.js";
+import { button, count, el, machineOf, redraw, table } from "./dom.js";
+import { hex } from "./health.js";
 
 const PAGE = 50;
 const KEYS_SHOWN = 5;
-
-const hexOf = id => BigInt(id).toString(16);
-
-// Lock and Campaign create keys such as "job/694d", which end with the lease ID.  Returns "job", or null for other keys.
-function queueOf(key, lease) {
-  const end = "/" + hexOf(lease);
-  return key.endsWith(end) ? key.slice(0, -end.length) : null;
-}
+const CLAIMS_SHOWN = 20; // of one lock
 
 async function leasesFrom(ids, at) {
   const found = await Promise.all(ids.slice(at, at + PAGE).map(ID =>
@@ -25,106 +20,71 @@ function leaseRow(lease) {
   const keys = lease.keys.filter(key => !key.startsWith(INTERNAL));
   const mount = keys.length < lease.keys.length;
   return el("tr", {},
-    el("th", { scope: "row" }, el("code", {}, hexOf(lease.id))),
+    el("th", { scope: "row" }, el("code", {}, hex(lease.id))),
     el("td", {}, lease.error ? lease.error.message : `${lease.ttl} s of ${lease.granted} s`),
     el("td", {}, keys.slice(0, KEYS_SHOWN).map(key => el("a.key", { href: linkTo(key) }, el("bdi", {}, nameOf(key)))),
       keys.length > KEYS_SHOWN ? `and ${count(keys.length - KEYS_SHOWN, "more key")}` : null,
       mount ? "file locks of a mount" : keys.length === 0 && !lease.error ? "no keys" : null));
 }
 
-// The client with the oldest key holds the lock or is the leader. A key without a lease is no candidate.
-async function lockRow(queue) {
-  const { keys, count: all } = await range(queue + "/", endOf(queue + "/"),
-    { limit: PAGE, sort_target: "CREATE", sort_order: "ASCEND" });
-  const candidates = keys.filter(item => Number(item.lease || 0) !== 0);
-  const [first] = candidates, size = all - keys.length + candidates.length;
-  return first && el("tr", {},
-    el("th", { scope: "row" }, el("bdi.key", {}, nameOf(queue))),
-    el("td", {}, el("a.key", { href: linkTo(first.key) }, first.value === "" ? "" : `${nameOf(first.value.slice(0, 80))}, `, `lease ${hexOf(first.lease)}`),
-      author(first.author)),
-    el("td", {}, size > 1 ? count(size - 1, "client") : "none"));
+function claimLine({ key, value, kind, queued, shared, lease, pid, author }) {
+  const machine = machineOf(author) ?? "unknown";
+  const label = [...new Set([machine, nameOf(decode(value))])].filter(Boolean).join(", ");
+  return queued ? el("a", { href: linkTo(decode(key)), title: author }, el("bdi", {}, label), `, lease ${lease}`)
+    : el("div", { title: author }, `process ${pid} on ${machine} (${shared ? "shared" : "exclusive"} ${kind})`);
 }
 
-async function locks(leases) {
-  const queues = new Set(leases.flatMap(l => l.keys.map(key => queueOf(key, l.id))).filter(q => q !== null && !q.startsWith(INTERNAL)));
-  const rows = await Promise.all([...queues].sort().map(queue => lockRow(queue).catch(() => null)));
-  return rows.filter(row => row);
+const claimList = claims => (claims.length === 0 ? "none" : [...claims.slice(0, CLAIMS_SHOWN).map(claimLine),
+  claims.length > CLAIMS_SHOWN ? `and ${claims.length - CLAIMS_SHOWN} more` : null]);
+
+function lockRow(claims) {
+  const [{ name, queued }] = claims;
+  const [holders, waiters] = [true, false].map(holds => claims.filter(claim => claim.holds === holds));
+  return el("tr", {},
+    el("th", { scope: "row" }, el(queued ? "span.key" : "a.key", { href: !queued && linkTo(decode(name)) }, el("bdi", {}, nameOf(decode(name))))),
+    el("td", {}, queued && holders.length === 0 ? "an older lock below this name" : claimList(holders)), el("td", {}, claimList(waiters)));
 }
 
-// One mount's record of its locks on a file (fs/lock/record.h): lines of words, numbers in hexadecimal,
-// and the file's key at the end.
-function lockRecord({ key, value, author: written }, names) {
-  const at = value.startsWith("name ") ? 0 : value.indexOf("\nname ") + 1;
-  const lines = value.slice(0, at).split("\n").map(line => line.split(" "));
-  const member = lines.find(line => line[0] === "member")?.[1];
-  const place = machineOf(written) ?? names.get(member);
-  const processes = word => lines.filter(line => line[0] === word).map(([, call, access, , , , pid]) =>
-    `process ${parseInt(pid, 16)}${place ? ` on ${place}` : ""} (${access === "write" ? "exclusive" : "shared"} ${call})`);
-  return { file: key.slice(0, key.lastIndexOf("/")), name: value.slice(at + 5), holders: processes("has"), waiters: processes("waits") };
-}
-
-function processList(all) {
-  const texts = [...new Set(all)]; // a process may lock many ranges
-  return texts.length === 0 ? "none" : [...texts.slice(0, KEYS_SHOWN).map(text => el("div", {}, text)),
-    texts.length > KEYS_SHOWN ? `and ${texts.length - KEYS_SHOWN} more` : null];
-}
-
-// One row for each locked file, from the records of all mounts.  `more`: there are further files.
-async function fileLocks(limit) {
-  const from = INTERNAL + "locks/";
-  const [{ keys, more }, { members = [] }] = await Promise.all([range(from, endOf(from), { limit }),
-    call("cluster/member/list", {}, { local: true })]);
-  const names = new Map(members.map(member => [hexOf(member.ID), member.name]));
-  const files = new Map();
-  for (const record of keys.map(item => lockRecord(item, names))) {
-    files.set(record.file, [...(files.get(record.file) ?? []), record]);
+async function lockTable() {
+  const { claims, count: all } = await view({});
+  const locks = new Map();
+  for (const claim of claims) {
+    const id = `${claim.name} ${claim.queued}`;
+    locks.set(id, locks.get(id) ?? []).get(id).push(claim);
   }
-  const rows = [...files.values()].slice(0, more ? -1 : undefined).map(records => { // the limit may have cut the last file
-    const [holders, waiters] = [records.flatMap(r => r.holders), records.flatMap(r => r.waiters)];
-    const { name } = records.find(r => r.holders.length > 0) ?? records[0];
-    return holders.length + waiters.length === 0 ? null : el("tr", {},
-      el("th", { scope: "row" }, el("a.key", { href: linkTo(name) }, el("bdi", {}, nameOf(name)))),
-      el("td", {}, processList(holders)), el("td", {}, processList(waiters)));
-  });
-  return { rows: rows.filter(row => row !== null), more };
+  return [locks.size === 0 ? el("p.empty", {}, "No locks are held on keys that you may read.")
+    : table("Locks and elections", ["Name", "Held by", "Waiting"], [...locks.values()].map(lockRow)),
+  all > claims.length ? el("p.state", {}, `For ${count(all - claims.length, "more holder or waiter", "more holders and waiters")}, run 'keelfs locks'.`) : null];
 }
 
 export class LeasesView {
   constructor() {
-    this.element = el("div.page");
+    const [locks, leases] = [el("div"), el("div")];
+    this.followers = [new Follower(locks, async () => redraw(locks, await lockTable())),
+      new Follower(leases, async () => redraw(leases, await this.leaseTable()))];
+    this.element = el("div.page", {},
+      el("section", {}, el("h2", {}, "Locks and elections"), this.followers[0].element),
+      el("section", {}, el("h2", {}, "Leases"), el("p.state", {}, "A lease's keys are deleted when its client stops renewing it."),
+        this.followers[1].element));
   }
 
-  onQuorum() {
-    this.show();
+  async leaseTable() {
+    const listed = await call("lease/leases").catch(error => (error.code === DENIED ? null : Promise.reject(error)));
+    // The member lists the leases by their remaining time, which would shuffle the rows.
+    const ids = (listed?.leases ?? []).map(lease => lease.ID).sort();
+    this.at = Math.min(this.at, Math.max(0, Math.ceil(ids.length / PAGE) - 1) * PAGE);
+    const shown = await leasesFrom(ids, this.at);
+    const turn = (label, at) => button(label, () => {
+      this.at = at;
+      this.followers[1].refresh();
+    }, { disabled: at < 0 || at >= ids.length });
+    return ids.length === 0 ? el("p.empty", {}, listed ? "There are no leases." : "You have no permission to list the leases.")
+      : [table("Leases", ["Lease", "Time to live", "Keys"], shown.map(leaseRow)),
+        el(".actions", { hidden: ids.length <= PAGE }, turn("Previous leases", this.at - PAGE), turn("Next leases", this.at + PAGE))];
   }
 
-  // pages: how many pages of leases and of file locks to show.
-  async show(kind, key, address, pages = 1) {
-    const turn = this.turn = {};
-    const failed = error => ({ error, rows: [] });
-    const leases = async () => {
-      const ids = ((await call("lease/leases")).leases || []).map(lease => lease.ID);
-      const shown = [];
-      for (let at = 0; at < Math.min(ids.length, pages * PAGE); at += PAGE) {
-        shown.push(...await leasesFrom(ids, at));
-      }
-      return { shown, rows: await locks(shown), more: ids.length > pages * PAGE };
-    };
-    const [api, files] = await Promise.all([leases().catch(failed), fileLocks(pages * 4 * PAGE).catch(failed)]);
-    if (turn !== this.turn) {
-      return;
-    }
-    const rows = [...api.rows, ...files.rows];
-    const again = more => () => this.show(kind, key, address, pages + more);
-    fill(this.element,
-      el("section", {}, el("h2", {}, "Locks and elections"),
-        rows.length > 0 ? table("Locks and elections", ["Name", "Held by", "Waiting"], rows)
-          : el("p.empty", {}, api.error || files.error || api.more || files.more ? "No locks to show." : "No locks are held."),
-        files.error ? el("p.state", {}, files.error.code === DENIED ? "You have no permission to read file locks." : files.error.message) : null),
-      el("section", {}, el("h2", {}, "Leases"),
-        el("p.state", {}, "A lease's keys are deleted when its client stops renewing it."),
-        api.error ? el("p.wrong", {}, api.error.message) : api.shown.length === 0 ? el("p.empty", {}, "There are no leases.")
-          : table("Leases", ["Lease", "Time to live", "Keys"], api.shown.map(leaseRow))),
-      el(".actions", {}, button("Refresh", again(0)), api.more || files.more ? button("Show more locks and leases", again(1)) : null));
+  show() {
+    this.at = 0;
+    this.followers.forEach(follower => follower.refresh());
   }
 }

@@ -1,5 +1,5 @@
 // Recent changes, followed by new ones as they happen.
-import { DENIED, stream } from "./api.js";
+import { DENIED, session, stream } from "./api.js";
 import { INTERNAL, decode, encode } from "./bytes.js";
 import { hasBursts } from "./changeset.js";
 import { readableBelow } from "./session.js";
@@ -8,6 +8,7 @@ import { isTrialEvent } from "./trial.js";
 const KEPT = 1000; // changes, at first
 const GROWTH = 5;
 const KEPT_MAX = 125000;
+const RETRY_MS = { disconnected: 500, denied: 2000 };
 const WIDER = new DOMException("More history is wanted.", "AbortError");
 
 const changeOf = (event, extra, author) => ({
@@ -36,14 +37,13 @@ export const isListed = (change, prefix) => selectsReports(prefix) || !isReport(
 // One watch on the readable keys with a prefix.  It retains the last changes that isWanted() accepts.
 // With a `limit` of 0, it reads no history, and only passes new changes to its listeners.
 export class ChangeLog {
-  constructor(prefix = "", isWanted = () => true, hasGaps = false, limit = KEPT) {
+  constructor(prefix = "", isWanted = () => true, limit = KEPT) {
     this.limit = limit;
     this.prefix = prefix;
     this.isWanted = isWanted;
-    this.hasGaps = hasGaps; // isWanted() accepts only some of a key's changes
     this.changes = []; // oldest first
     this.state = "connecting";
-    this.start = 0; // the store's revision when the watch began
+    this.connections = 0;
     this.from = 0; // the first revision covered
     this.isCut = false; // older changes were dropped or not read
     this.partial = 0; // the last revision of which changes were dropped
@@ -80,6 +80,12 @@ export class ChangeLog {
     this.limit *= GROWTH;
     this.notify("loading");
     this.control.abort(WIDER);
+  }
+
+  narrow(prefix) {
+    this.prefix = prefix;
+    this.limit = KEPT / GROWTH;
+    this.widen();
   }
 
   add(news) {
@@ -126,7 +132,7 @@ export class ChangeLog {
       if (range.count >= this.limit && this.state !== "live") {
         this.cutAt(range.first);
       }
-      const all = events.map((event, i) => ({ ...changeOf(event, message.extras?.[i], message.authors?.[i]), mayFollowGap: this.hasGaps }));
+      const all = events.map((event, i) => changeOf(event, message.extras?.[i], message.authors?.[i]));
       for (const change of this.limit > 0 ? all : []) {
         change.isTrial = await isTrialEvent(change, this.trialEvents);
       }
@@ -139,36 +145,32 @@ export class ChangeLog {
 
   // start: the oldest revision of interest.
   async run(start = 0) {
-    const onHidden = () => document.hidden && this.control.abort();
-    document.addEventListener("visibilitychange", onHidden);
-    this.start = start;
+    // Browsers allow few connections to a host, so a hidden page holds none.  `keelfs ui` would then end.
+    const isAsleep = () => document.hidden && !session.isLink;
+    const interrupt = ({ type }) => (type === "member" || isAsleep()) && this.control.abort();
+    ["visibilitychange", "member"].forEach(type => addEventListener(type, interrupt));
     this.rewind(Math.max(1, start));
     while (!this.isStopped) {
-      let again = false;
-      let isDenied = this.ranges.length === 0;
+      let failure = this.ranges.length === 0 ? "denied" : null;
       this.control = new AbortController();
+      this.connections++;
       try {
-        again = !isDenied && await this.follow(this.control.signal);
+        failure ??= await this.follow(this.control.signal) ? null : "disconnected";
       } catch (error) {
-        isDenied = error.code === DENIED;
+        failure = error.code === DENIED ? "denied" : "disconnected";
       }
       if (this.control.signal.reason === WIDER) {
         this.rewind(1);
         continue;
       }
-      if (isDenied) {
-        this.notify("denied");
-        break;
-      }
-      if (document.hidden) {
-        // Browsers allow few connections to a host, so a hidden page holds none.
-        await new Promise(resolve => document.addEventListener("visibilitychange", resolve, { once: true }));
-      } else if (!again) {
-        this.notify("disconnected");
-        await new Promise(resolve => setTimeout(resolve, 500));
+      this.notify(failure ?? "loading");
+      await new Promise(resolve => (isAsleep() ? addEventListener("visibilitychange", resolve, { once: true })
+        : setTimeout(resolve, RETRY_MS[failure] ?? 0)));
+      if (this.limit === 0 || failure === "denied") {
+        this.rewind(Math.min(1, this.limit)); // the user's rights may have changed
       }
     }
-    document.removeEventListener("visibilitychange", onHidden);
+    ["visibilitychange", "member"].forEach(type => removeEventListener(type, interrupt));
   }
 
   stop() {
@@ -178,6 +180,5 @@ export class ChangeLog {
   }
 }
 
-// The log of all readable keys, which keeps the tree and the open key up to date.
-export const live = new ChangeLog("", () => true, false, 0);
-export const listen = listener => live.listen(listener);
+// The log of all readable keys, for current.js.
+export const live = new ChangeLog("", () => true, 0);

@@ -1,5 +1,5 @@
 // The machines, services and problems that `keelfs status` shows.  The section is hidden while health.machines is null.
-import { el, fill, size, table } from "./dom.js";
+import { el, redraw, size, table } from "./dom.js";
 import { health } from "./health.js";
 
 function duration(seconds) {
@@ -70,18 +70,12 @@ export class MachinesSection {
       left.delete(member);
       return machineRow(machine, member ? urlsOf(member) : null);
     });
-    const scrolled = this.table.firstChild?.scrollLeft ?? 0;
     const hidden = health.machines.length - rows.length;
-    fill(this.table, table("Machines", COLUMNS, rows),
+    redraw(this.table, table("Machines", COLUMNS, rows),
       hidden > 0 ? el("p.state", {}, `More machines: ${hidden}. To list them: keelfs status --all`) : null);
-    this.table.firstChild.scrollLeft = scrolled;
-    const shown = JSON.stringify([health.problems, health.services]);
-    if (shown !== this.shown) { // keeps the selection of a user who copies a command
-      this.shown = shown;
-      fill(this.problems, health.problems.map(problemLine));
-      fill(this.services, table("Services", ["Service", "Kind", "State", "Machines", "Fix, on those machines"],
-        health.services.map(serviceRow)));
-    }
+    redraw(this.problems, health.problems.map(problemLine));
+    redraw(this.services, table("Services", ["Service", "Kind", "State", "Machines", "Fix, on those machines"],
+      health.services.map(serviceRow)));
     return [...left];
   }
 }

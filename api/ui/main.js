@@ -1,22 +1,22 @@
 // Selects the view from the URL fragment.
-import { call } from "./api.js";
+import { isNobody, session } from "./api.js";
 import { fromLink, nameOf } from "./bytes.js";
+import { keepCurrent } from "./current.js";
 import { DeploysView } from "./deploys.js";
 import { el, fill } from "./dom.js";
 import { ChangesView, stopFeed } from "./feed.js";
 import { learnAccounts } from "./file.js";
 import { KeysView } from "./keys.js";
 import { LeasesView } from "./leases.js";
-import { live } from "./live.js";
 import { MembersView } from "./members.js";
 import { begin, hasLink, user } from "./session.js";
+import { SharesView } from "./shares.js";
 import { checkStatus, watchStatus } from "./status.js";
 
 const main = document.getElementById("main");
 const classes = new Map([["keys", KeysView], ["changes", ChangesView], ["leases", LeasesView], ["deploys", DeploysView],
-  ["members", MembersView]]);
+  ["shares", SharesView], ["members", MembersView]]);
 const views = {};
-let current = null;
 
 function route() {
   const [, kind = "keys", ...rest] = location.hash.split("/");
@@ -27,8 +27,7 @@ function route() {
   }
   document.title = `${key ? nameOf(key) : name} – keelfs`;
   stopFeed();
-  current?.hide?.();
-  current = views[name] ||= new (classes.get(name))();
+  views[name] ||= new (classes.get(name))();
   if (main.firstElementChild !== views[name].element) {
     fill(main, views[name].element);
   }
@@ -36,23 +35,25 @@ function route() {
 }
 
 async function start() {
+  const usesLink = hasLink();
   try {
     await begin();
     const [status] = await Promise.all([checkStatus(), user.isRoot && learnAccounts()]);
-    const { members = [] } = await call("cluster/member/list", {}, { local: true });
-    const self = members.find(member => member.ID === status.header.member_id);
-    document.getElementById("node").textContent = self?.name ? `Member ${self.name}` : "";
     route();
     addEventListener("hashchange", route);
-    addEventListener("quorum", () => current.onQuorum?.());
     watchStatus();
-    live.run(Number(status.header.revision || 0));
+    keepCurrent(Number(status.header.revision || 0));
   } catch (error) {
+    const needsLink = session.isLink && isNobody(error) && !(usesLink && sessionStorage.getItem("link"));
     fill(main, el("div.page", {}, el("p.wrong", {}, error.message),
-      el("p", {}, el("a.button", { href: "", onclick: () => location.reload() }, "Retry"))));
+      needsLink ? null : el("p", {}, el("a.button", { href: "", onclick: () => location.reload() }, "Retry"))));
   }
 }
 
+document.querySelector(".skip").onclick = event => {
+  event.preventDefault(); // the fragment selects the view
+  main.focus();
+};
 // A page restored from the browser's back/forward cache was frozen in the middle of its requests, so reload it.
 addEventListener("pageshow", event => event.persisted && location.reload());
 addEventListener("hashchange", () => hasLink() && location.reload());

@@ -1,12 +1,13 @@
 // The Members view: the cluster's members, and the metrics of the member that served the page.  It shows
 // no other member's metrics, because the page contacts no other host (api-U2).
 import { call } from "./api.js";
-import { count, el, fill, notice, size, table } from "./dom.js";
+import { Follower } from "./current.js";
+import { count, el, redraw, size, table } from "./dom.js";
 import { hex, isConnected, readMetrics } from "./health.js";
 import { MachinesSection } from "./machines.js";
 import { checkStatus } from "./status.js";
 
-const PERIOD = 2000; // ms
+const GAP = 30000; // ms
 const POINTS = 90;
 const WIDTH = 240;
 const HEIGHT = 56;
@@ -50,14 +51,19 @@ class Graph {
     this.element = el("figure", {}, el("figcaption", {}, el("span", {}, label), this.number), svg, this.most);
   }
 
+  clear() {
+    this.points = [];
+    this.add();
+  }
+
   add(now, old) {
-    const point = this.read(now, old);
+    const point = now ? this.read(now, old) : null;
     this.points.push(point);
     this.points.splice(0, this.points.length - POINTS);
     const last = this.points.findLast(p => p !== null);
     const most = Math.max(...this.points.map(p => p ?? 0));
-    this.number.textContent = last === undefined ? "–" : this.write(last);
-    this.most.textContent = most > 0 ? `peak ${this.write(most)}` : "";
+    redraw(this.number, last === undefined ? "–" : this.write(last));
+    redraw(this.most, most > 0 ? `peak ${this.write(most)}` : "");
     let pen = "M";
     this.line.setAttribute("d", this.points.map((p, i) => {
       const x = WIDTH - (this.points.length - 1 - i) * (WIDTH / (POINTS - 1));
@@ -95,37 +101,30 @@ export class MembersView {
     this.alarms = el("div", { role: "status" });
     this.machines = new MachinesSection();
     this.members = el("section", {}, el("h2", {}, "Members"), this.table);
-    this.element = el("div.page", {}, this.machines.element, this.members,
-      el("section", {}, el("h2", {}, "This member"), this.alarms, this.state, el(".graphs", {}, this.graphs.map(g => g.element))));
+    this.follower = new Follower([this.machines.element, this.members,
+      el("section", {}, el("h2", {}, "This member"), this.alarms, this.state, el(".graphs", {}, this.graphs.map(g => g.element)))], () => this.look());
+    this.element = el("div.page", {}, this.follower.element);
   }
 
   async look() {
     const [{ members = [] }, status, metrics] = await Promise.all([
-      call("cluster/member/list", {}, { local: true }), checkStatus(), readMetrics()]);
+      call("cluster/member/list", {}, { local: true }), checkStatus(), readMetrics(AbortSignal.timeout(GAP))]);
     const quota = Number(status.dbSizeQuota || 0);
     const unlisted = this.machines.draw(members, member => urlsOf(member, status));
-    fill(this.table, table("Members", ["Name", "Role", "Seen from here", "Client URLs"],
+    redraw(this.table, table("Members", ["Name", "Role", "Seen from here", "Client URLs"],
       unlisted.map(member => memberRow(member, status, metrics))));
     this.members.hidden = unlisted.length === 0;
-    fill(this.alarms, status.errors ? el("p.wrong", {}, status.errors.join(", ")) : null);
-    this.state.textContent = `keelfs, API ${status.version}; revision ${status.header.revision}, term ${status.raftTerm ?? 0}; ${
+    redraw(this.alarms, status.errors ? el("p.wrong", {}, status.errors.join(", ")) : null);
+    redraw(this.state, `keelfs, API ${status.version}; revision ${status.header.revision}, term ${status.raftTerm ?? 0}; ${
       size(status.dbSizeInUse ?? 0)} used, ${quota > 0 ? `quota ${size(quota)}` : "no quota"}; ${
-      count(metrics.get("etcd_debugging_mvcc_watcher_total"), "watcher")}`;
-    if (this.before) {
-      this.graphs.forEach(graph => graph.add(metrics, this.before));
-    }
-    this.before = metrics;
+      count(metrics.get("etcd_debugging_mvcc_watcher_total"), "watcher")}`);
+    // The graphs begin again after a gap, or with another member.
+    const continues = this.before?.member === status.header.member_id && metrics.at - this.before.at < GAP;
+    this.graphs.forEach(graph => (continues ? graph.add(metrics, this.before) : graph.clear()));
+    this.before = { ...metrics, member: status.header.member_id };
   }
 
-  async show() {
-    clearTimeout(this.timer);
-    try {
-      if (!document.hidden) {
-        await this.look();
-      }
-    } catch (error) {
-      notice(error.message);
-    }
-    this.timer = setTimeout(() => this.element.isConnected && this.show(), this.before && this.graphs[0].points.length === 0 ? 500 : PERIOD);
+  show() {
+    this.follower.refresh();
   }
 }

@@ -1,9 +1,11 @@
 // Holds a list of changes still while the mouse is on it, so that a click reaches the row that was aimed at.
+import { notice } from "./dom.js";
+
 let list = null;
 let aimedNumber; // of the row to which the mouse last moved
 const postponed = new Set();
 
-const numberAt = target => target.closest?.(".change")?.querySelector(".number").textContent;
+const numberAt = target => target.closest?.(".change, .history li")?.querySelector(".number, .what")?.textContent;
 
 // Lets the page move, until the mouse does.
 export function release() {
@@ -26,17 +28,32 @@ export function missesAim({ target, pointerType, detail: clicks }) {
   const isMouse = clicks > 0 && pointerType !== "touch";
   const misses = isMouse && aimedNumber !== undefined && aimedNumber !== numberAt(target);
   aimedNumber = misses ? numberAt(target) : aimedNumber;
+  if (misses) {
+    notice("The list has moved, so the click was ignored. Check the row, and click again.");
+  }
   return misses;
 }
 
 function aim({ target, pointerType }) {
   list = pointerType === "touch" ? null : target.closest?.(".changes");
-  aimedNumber = list ? numberAt(target) : undefined;
+  aimedNumber = pointerType === "touch" ? undefined : numberAt(target);
   if (!list) {
     release();
   }
 }
 
+// The second click of a double click does not count if the first has put another button under the pointer.
+let firstClicked = null;
+addEventListener("click", event => {
+  const control = event.target.closest?.("button");
+  const name = control && `${control.ariaLabel} ${control.textContent} ${control.closest("dialog")?.ariaLabel}`;
+  if (event.detail <= 1) {
+    firstClicked = name;
+  } else if (control && name !== firstClicked) {
+    event.preventDefault();
+    event.stopImmediatePropagation();
+  }
+}, true);
 addEventListener("pointermove", aim);
 addEventListener("wheel", aim, { passive: true });
 addEventListener("scroll", () => (aimedNumber = undefined), true);

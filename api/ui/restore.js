@@ -1,13 +1,12 @@
 // Restores keys with their modes, owners and kinds, and with any parent directories that were deleted, in one
 // transaction.  The rules are those of cmd/history/revert_plan.c; the record's format is in lib/kv/attr_record.h.
-import { DENIED, call, facts, unchanged, valueAt } from "./api.js";
-import { encode, endOf, nameOf } from "./bytes.js";
+import { DENIED, bytesAt, facts, transact, unchanged } from "./api.js";
+import { encode, endOf, nameOf, shellWord } from "./bytes.js";
 import { CALL, CTIME, GID, MODE, NUMBER, TIMES, UID, XATTRS, directoriesOf, fieldsFor, fieldsOf, recordOf, withTimesFor, withTrialOf } from "./file.js";
 import { differOnlyInTrial, directoryExists, hasTrial, isOnlyForTrial } from "./trial.js";
 
-export const KEYS_MAX = 64; // in one transaction
-export const BYTES_MAX = 16 << 20; // of values that are read for one; the member's limit on a request is usually lower
 const LINK = 11; // the field that marks a hard link
+const SMALL = 16 << 10; // bytes of a value that is read together with others
 const VERSIONS_MAX = 100;
 const TRIAL_RETRIES_MAX = 10;
 
@@ -16,7 +15,7 @@ const modeOf = key => field(key, MODE) ?? 0o777; // the mount's default is unkno
 const isPrivate = directory => (modeOf(directory) & 0o011) !== 0o011;
 
 // True if a directory that was private at the old revision would admit users that it excluded then.
-function hasOpened(old, after) {
+export function hasOpened(old, after) {
   const mode = modeOf(after);
   const differs = tag => (field(old, tag) ?? 0) !== (field(after, tag) ?? 0);
   return isPrivate(old) && ((mode & ~modeOf(old) & 0o011) !== 0 || (differs(UID) && field(after, UID) > 0) ||
@@ -88,7 +87,7 @@ export const releaseWarnings = changes => changes.filter(({ key, old, now }) => 
   .map(({ key }) => `This changes the stable release of ${nameOf(key.split("/")[2])}, so its machines switch to the restored release at once, without stages.`);
 
 // The transaction that takes some keys back to a revision.  A change is { key, old, now, seen }.
-class Plan {
+export class Plan {
   constructor(changes, revision) {
     this.revision = revision;
     this.selected = new Set(changes.map(change => change.key));
@@ -112,9 +111,9 @@ class Plan {
     this.operations.set(key, { request_delete_range: { key: encode(key) } });
   }
 
-  // Throws if the key's directories would expose it to more users than they did then.
-  async put(change, value) {
-    const { key, old, now } = change;
+  // Throws if the key's directories would expose it to more users than they did then.  Returns the old and current
+  // versions of those that were private.
+  async checkDirectories({ key, old }) {
     const closed = [];
     let isCovered = (modeOf(old) & (key.endsWith("/") ? 0o055 : 0o044)) === 0;
     let opened = null;
@@ -146,13 +145,19 @@ class Plan {
       throw new Error(`${nameOf(key)} was private at revision ${this.revision}, and its directory ${nameOf(opened)} is open to more ` +
         "users now. Restore the directory's mode and owner first.");
     }
+    return closed;
+  }
+
+  async put(change, value) {
+    const { key, old, now } = change;
+    const closed = await this.checkDirectories(change);
     this.operations.set(key, putOf(old ?? { key, attrs: "", size: 0 }, now, value, await needsNewInode(change, closed)));
   }
 
   // Returns { revision, warning }; the revision is 0 if another client changed a key first.
   async commit(conditions = [], program = "") {
     const compare = [...conditions, ...[...this.seen].map(([key, seen]) => unchanged(key, seen))];
-    const response = await call("kv/txn", { compare, success: [...this.operations.values()] }, { program });
+    const response = await transact(compare, [...this.operations.values()], { program });
     return { revision: response.succeeded ? Number(response.header.revision) : 0, warning: [this.warning, ...this.releaseWarnings].join(" ") };
   }
 
@@ -186,7 +191,12 @@ export async function restore(key, revision, value, seen) {
   return carryOut([{ key, old, now, seen }], revision, (plan, change) => plan.put(change, value));
 }
 
+export const revertCommand = (key, revision, flags = "") =>
+  `keelfs revert ${flags}--to ${revision} ${key.startsWith("-") ? "-- " : ""}${shellWord(key || "/")}`;
+
 export const hasLinks = item => field(item, LINK) !== undefined;
+// The same for all names of a file.
+export const inodeOf = ({ key, now }) => (hasLinks(now) ? field(now, NUMBER) ?? field(now, LINK) : key);
 export const isRegistration = ({ old, now }) => (now ?? old).lease !== "0";
 
 // Leaves out the keys that the restore of a folder spares, and the directories that they need.
@@ -197,27 +207,15 @@ export function withoutSpared(changes, isSpared) {
     !(needed.has(change.key) && (!change.old || (hasTTL(change.now) && !hasTTL(change.old)))));
 }
 
-export const tooLarge = revision => `These changes do not fit into one request (more than ${KEYS_MAX} keys, or too much data). ` +
-  `Run 'keelfs revert --prefix --non-atomic --to ${revision}' with this folder's key.`;
-
-// Undoes the differences { key, old, now } between `revision` and `compared` in one revision, and returns
-// { revision, warning }.  Otherwise it throws.
-export async function restoreAll(differences, revision, compared, { advice = tooLarge(revision), program } = {}) {
+// Undoes the differences { key, old, now } between `revision` and the present in one transaction, and returns the
+// result of Plan.commit().  No key below a changed directory may be newer than `newest`, unless that is 0.
+export function restoreAtOnce(differences, revision, newest, program) {
   const changes = differences.map(change => ({ ...change, seen: change.now?.revision ?? 0 }));
-  if (changes.reduce((sum, { old }) => sum + (old?.size ?? 0), 0) > BYTES_MAX) {
-    throw new Error(advice);
-  }
   const keepsTrial = async ({ key, now }) => key.endsWith("/") && hasTrial(now) && directoryExists(key, revision);
-  const fill = async (plan, change) => (change.old ? plan.put(change, (await valueAt(change.key, revision)).value)
+  const fill = async (plan, change) => (change.old ? plan.put(change, await bytesAt(change.key, revision, change.old.size <= SMALL))
     : await keepsTrial(change) ? plan.put(change, "") : plan.delete(change.key));
   // A file that was written after the comparison may rely on the mode of a directory that this deletes or changes.
-  const conditions = changes.filter(({ key, now }) => now && key.endsWith("/")).map(({ key }) =>
-    ({ key: encode(key + "\0"), range_end: encode(endOf(key)), result: "LESS", target: "MOD", mod_revision: compared + 1 }));
-  const done = await carryOut(changes, revision, fill, conditions, program).catch(error => {
-    throw error.isTooLarge ? new Error(advice) : error;
-  });
-  if (done.revision === 0) {
-    throw new Error("Another client changed these keys, so nothing was restored. Cancel and compare again.");
-  }
-  return done;
+  const conditions = changes.filter(({ key, now }) => newest > 0 && now && key.endsWith("/")).map(({ key }) =>
+    ({ key: encode(key + "\0"), range_end: encode(endOf(key)), result: "LESS", target: "MOD", mod_revision: newest + 1 }));
+  return carryOut(changes, revision, fill, conditions, program);
 }

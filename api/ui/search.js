@@ -1,6 +1,7 @@
 // Finds keys by any part of their name.  The member does the matching, a bounded number of keys per request.
 import { scan } from "./api.js";
 import { INTERNAL, encode, linkTo, nameOf } from "./bytes.js";
+import { snapshot } from "./current.js";
 import { button, count, el } from "./dom.js";
 import { fileOf, showTarget } from "./file.js";
 import { readable } from "./session.js";
@@ -20,7 +21,8 @@ export class Search {
     this.list = el("ol", { "aria-label": "Search results" });
     this.state = el("p.state", { role: "status" });
     this.button = button("Stop", () => (this.control ? this.stop() : this.page()));
-    this.element = el("div.results", {}, this.state, this.list, this.button);
+    const isAffected = ({ key, what }) => ["created", "deleted"].includes(what) && key.toLowerCase().includes(text.toLowerCase());
+    this.element = el("div.results", {}, snapshot([this.state, this.list, this.button], isAffected, "Keys may have come or gone. Search again."));
     this.page();
   }
 

@@ -1,8 +1,9 @@
 // The signed-in user and their permissions.  The token stays in this tab.
-import { DENIED, call, cluster, isQuorumError, session } from "./api.js";
+import { DENIED, call, cluster, isNobody, isQuorumError, session } from "./api.js";
 import { decode, endOf, isIn } from "./bytes.js";
 import { ask, button, el, field } from "./dom.js";
 
+const SIGN_OUT_MS = 10000;
 const ALL = { from: "\0", end: "\0", read: true, write: true };
 export const user = { name: "", rights: [ALL], isRoot: true };
 
@@ -72,12 +73,14 @@ async function dialog() {
   const name = el("input", { name: "name", autocomplete: "username", required: true, autocapitalize: "none" });
   const password = el("input", { name: "password", type: "password", autocomplete: "current-password", required: true });
   session.token = "";
+  session.isSignedOut = true;
   const done = await ask("Sign in", [
     el("p", {}, "This cluster requires a user name and password."),
     field("User name", name), field("Password", password),
   ], "Sign in", async () => {
     const { token } = await call("auth/authenticate", { name: name.value, password: password.value }, { quiet: true });
     session.token = token;
+    session.isSignedOut = false;
     user.name = name.value;
     return true;
   });
@@ -86,6 +89,8 @@ async function dialog() {
   }
   await learnRights();
   show();
+  document.getElementById("main").hidden = !!before && before !== user.name;
+  dispatchEvent(new Event("signin"));
   if (before && before !== user.name) {
     location.reload(); // the page still shows the previous user's data
   }
@@ -99,10 +104,33 @@ async function signOut() {
     location.replace("about:blank");
     return;
   }
-  session.token = user.name = "";
-  keep();
+  tabs.postMessage(user.name);
+  await endSession();
+}
+
+// Revokes the token on all members, and forgets it.  A JWT stays valid until it expires.
+async function endSession() {
+  const failure = await call("page/sign-out", {}, { quiet: true, signal: AbortSignal.timeout(SIGN_OUT_MS) }).then(() => null, error => error);
+  const { token } = session;
+  session.token = "";
+  session.isSignedOut = true;
+  sessionStorage.removeItem("user");
+  document.getElementById("main").hidden = true; // the user may decline the reload, to save an edit after signing in
+  if (failure && !isNobody(failure)) {
+    await ask("The session has not ended on the server", [el("p", {}, failure.message),
+      el("p", {}, "This browser has forgotten the token. A copy of it would stay valid until it expires.")], "Retry", async () => {
+      session.token = token;
+      const sent = call("page/sign-out", {}, { quiet: true });
+      session.token = "";
+      await sent.catch(error => isNobody(error) || Promise.reject(error));
+    });
+  }
   location.reload();
 }
+
+// The user's other tabs sign out too, whether or not they have the same token.
+const tabs = new BroadcastChannel(`sign-out ${location.pathname}`);
+tabs.onmessage = ({ data }) => data === user.name && !session.isLink && endSession();
 
 function show() {
   document.getElementById("who").replaceChildren(...(user.name || session.isLink

@@ -1,51 +1,75 @@
-// Polls the member's status, and shows a banner while it has no quorum, does not respond or has warnings, and
-// while the cluster has a problem.
-import { call, cluster, session, setQuorum } from "./api.js";
-import { count, el, fill } from "./dom.js";
+// Polls the member's status.  While the page cannot be current, it marks the whole page as old, and a banner gives the
+// reason.  Otherwise the banner names the member's warnings and the cluster's problems.
+import { call, cluster, isNobody, session, setQuorum } from "./api.js";
+import { refreshAll } from "./current.js";
+import { button, count, el, redraw } from "./dom.js";
 import { health, updateHealth } from "./health.js";
 
 const PERIOD = 2000; // ms
-const TIMEOUT = 10000; // ms
+const TIMEOUT = 5000; // ms
 
 let status = null;
 let isDown = false;
-let shown = "";
+let isAsleep = false; // the tab was hidden, and has had no response since
+let namedMember = null;
+let timer = null;
 
-function warning() {
-  if (isDown && session.isLink) {
-    return ["The member or 'keelfs ui' does not respond.", "If that command has ended, close this tab."];
+const details = () => el("a", { href: "#/members" }, "Details");
+const signIn = () => session.signIn().catch(() => {});
+
+// Why the page shows old data, as [title, text, control]; or null.
+function outage() {
+  const old = "The page shows what it loaded earlier";
+  if (session.isSignedOut) {
+    return session.isLink ? ["This tab is signed out.", `${old}. Run 'keelfs ui' for a new link.`]
+      : ["You are signed out.", `${old}.`, button("Sign in again", signIn)];
   }
   if (isDown) {
-    return ["This member does not respond.", "The page shows what it loaded earlier, and keeps retrying."];
+    return session.isLink ? ["The member or 'keelfs ui' does not respond.", `${old}. If that command has ended, close this tab.`]
+      : ["This member does not respond.", `${old}, and keeps retrying.`];
   }
-  if (!cluster.hasQuorum) {
-    return ["No quorum.", `This page shows the member's own replica${status ? ` at revision ${status.header.revision}` : ""}, ` +
-      "which may be out of date. Editing is disabled until the quorum returns."];
-  }
+  return cluster.hasQuorum ? null
+    : ["No quorum.", `This page shows the member's own replica${status ? ` at revision ${status.header.revision}` : ""}, ` +
+      "which may be out of date. Editing is disabled until the quorum returns.", details()];
+}
+
+function warning() {
   // Alarms are among the problems that `keelfs status` finds.
   const alarms = health.machines ? [] : (status?.errors ?? []).map(text => ({ severity: "critical", text }));
   const problems = ["critical", "warning"].flatMap(severity =>
     [...alarms, ...health.problems].filter(problem => problem.severity === severity))
     .concat(health.problems.filter(problem => problem.code === "service_failed"));
   const more = problems.length > 1 ? ` (and ${count(problems.length - 1, "more problem")})` : "";
-  const text = [...problems.slice(0, 1).map(problem => problem.text + more),
-    ...(status?.warnings ?? []).map(line => line.replace(/^warning: /, ""))].join("; ");
-  const title = problems[0]?.severity === "critical" ? "Critical:" : text === status?.quotaWarning ? "Quota warning:" : "Warning:";
-  return text ? [title, text, problems.length > 0] : [];
+  const warnings = (status?.warnings ?? []).map(line => line.replace(/^warning: /, ""));
+  const text = [...problems.slice(0, 1).map(problem => problem.text + more), ...warnings].join("; ");
+  const severity = problems[0]?.severity;
+  const title = severity === "critical" ? "Critical:" : severity === "note" && warnings.length === 0 ? "Note:"
+    : text === status?.quotaWarning ? "Quota warning:" : "Warning:";
+  return text ? [title, text, problems.length > 0 ? details() : null] : [];
 }
 
 function draw() {
-  const [title, text, hasDetails] = warning();
-  if (shown !== `${title}${text}`) { // a screen reader announces each update
-    shown = `${title}${text}`;
-    fill(document.getElementById("banner"),
-      title ? [el("strong", {}, title), " ", text, " "] : [], hasDetails ? el("a", { href: "#/members" }, "Details") : null);
+  const [title, text, control] = outage() ?? warning();
+  document.getElementById("main").classList.toggle("old", isAsleep || !!outage());
+  redraw(document.getElementById("banner"), title ? [el("strong", {}, title), " ", text, " ", control] : []);
+}
+
+// `keelfs ui` or a proxy may turn to another member.
+async function nameMember(id) {
+  const { members = [] } = await call("cluster/member/list", {}, { local: true, quiet: true, signal: AbortSignal.timeout(TIMEOUT) });
+  const name = members.find(member => member.ID === id)?.name;
+  document.getElementById("node").textContent = name ? `Member ${name}` : "";
+  if (namedMember !== null && namedMember !== id) {
+    dispatchEvent(new Event("member"));
   }
+  namedMember = id;
 }
 
 export async function checkStatus(quiet = false) {
   status = await call("maintenance/status", {}, { local: true, quiet, signal: quiet ? AbortSignal.timeout(TIMEOUT) : null });
-  isDown = false;
+  if (status.header.member_id !== namedMember) {
+    await nameMember(status.header.member_id);
+  }
   if (!status.leader) {
     setQuorum(false);
   }
@@ -53,26 +77,50 @@ export async function checkStatus(quiet = false) {
   return status;
 }
 
-async function poll() {
-  if (!document.hidden && !isDown) {
-    updateHealth();
-  }
+async function look() {
+  const [{ token }, wasOld] = [session, isAsleep || isDown || session.isSignedOut];
   try {
-    if (!document.hidden && (await checkStatus(true)).leader && !cluster.hasQuorum) {
-      // Knowing a leader does not prove a quorum; a linearizable read does.
-      await call("cluster/member/list", { linearizable: true }, { quiet: true });
-      setQuorum(true);
+    await checkStatus(true);
+    isAsleep = isDown = false;
+    session.isSignedOut &&= token !== session.token;
+    if (wasOld) {
+      refreshAll();
     }
+    if (status.leader && !cluster.hasQuorum) {
+      // Knowing a leader does not prove a quorum; a linearizable read does.
+      await call("cluster/member/list", { linearizable: true }, { quiet: true, signal: AbortSignal.timeout(TIMEOUT) })
+        .then(() => setQuorum(true), () => {});
+    }
+    updateHealth();
   } catch (error) {
-    isDown = error.code === 0;
+    isDown = !isNobody(error);
+    if (!isDown && token === session.token && !session.isSignedOut) {
+      session.isSignedOut = true;
+      session.isLink || signIn();
+    }
+  }
+}
+
+async function poll() {
+  clearTimeout(timer);
+  // A hidden tab lets its token expire, but keeps `keelfs ui` running.
+  if (document.hidden && !session.isLink) {
+    isAsleep = true;
+  } else {
+    await look();
   }
   draw();
-  setTimeout(poll, PERIOD);
+  clearTimeout(timer);
+  timer = setTimeout(poll, PERIOD);
 }
 
 export function watchStatus() {
-  addEventListener("quorum", draw);
-  addEventListener("health", draw);
+  ["quorum", "health"].forEach(type => addEventListener(type, draw));
+  addEventListener("visibilitychange", poll);
+  addEventListener("signin", () => {
+    refreshAll();
+    draw();
+  });
   updateHealth();
-  setTimeout(poll, PERIOD);
+  timer = setTimeout(poll, PERIOD);
 }

@@ -1,7 +1,8 @@
 // The tree of keys.  A folder's entries are requested when it is opened, one page at a time.
 import { scan } from "./api.js";
 import { INTERNAL, endOf, isIn, linkTo, nameOf } from "./bytes.js";
-import { button, el, fill, size } from "./dom.js";
+import { Follower } from "./current.js";
+import { button, el, fill, redraw, size } from "./dom.js";
 import { fileOf, showTarget } from "./file.js";
 
 const PAGE = 200;
@@ -36,6 +37,8 @@ export async function list(prefix, from, end, most) {
   return { found, next: from };
 }
 
+const isOpen = node => node.row.getAttribute("aria-expanded") === "true";
+
 export class Tree {
   // roots: { label, prefix, from, end }; chosen(key, isFolder, byHand)
   constructor(roots, chosen) {
@@ -44,6 +47,7 @@ export class Tree {
     this.element = el("ul.tree", { role: "tree", "aria-label": "Keys", onkeydown: e => this.onKey(e) });
     this.roots = roots.map(root => this.node({ ...root, key: root.prefix, isFolder: true }, null));
     this.element.append(...this.roots.map(node => node.element));
+    this.follower = new Follower(this.element, isAll => this.reload(this.roots, isAll), change => this.onChange(change));
     this.roots[0]?.row.setAttribute("tabindex", "0");
   }
 
@@ -63,16 +67,15 @@ export class Tree {
     node.row.style.setProperty("--level", level);
     node.row.node = node;
     node.group = el("ul", { role: "group", hidden: true });
-    node.element = el("li", { role: "none" }, node.row, item.isFolder ? node.group : null);
+    node.element = el("li", { role: "none", identity: item.key }, node.row, item.isFolder ? node.group : null);
     return node;
   }
 
   choose(node) {
     if (node.isFolder) {
-      const isOpen = node.row.getAttribute("aria-expanded") === "true";
-      if (isOpen && (this.selected === node || matchMedia("(max-width: 48rem)").matches)) {
+      if (isOpen(node) && (this.selected === node || matchMedia("(max-width: 48rem)").matches)) {
         this.close(node);
-      } else if (!isOpen) {
+      } else if (!isOpen(node)) {
         this.open(node);
       }
     }
@@ -103,25 +106,47 @@ export class Tree {
   }
 
   async open(node) {
-    const wasOpen = node.row.getAttribute("aria-expanded") === "true";
+    const wasOpen = isOpen(node);
     node.row.setAttribute("aria-expanded", "true");
     node.group.hidden = false;
-    if (node.next === undefined) {
-      node.loading ??= this.load(node, PAGE);
+    if (node.next === undefined || !wasOpen) {
+      await this.loadOrRetry(node, node.next === undefined ? PAGE : 0);
+    }
+    if (!wasOpen && node.children.some(isOpen)) {
+      this.follower.refresh(true);
+    }
+  }
+
+  async loadOrRetry(node, more) {
+    node.loading ??= this.load(node, more).catch(() => {
+      node.isOld = true;
+      this.follower.refresh();
+    });
+    await node.loading;
+    node.loading = null;
+  }
+
+  // Reloads the open folders that have changed, or all.
+  async reload(nodes, isAll) {
+    for (const node of nodes.filter(isOpen)) {
       await node.loading;
-      node.loading = null; // so that a failed load can be retried
-    } else if (!wasOpen) {
-      this.changed(node);
+      if (isAll || node.isOld) {
+        node.isOld = false;
+        await this.load(node, 0).catch(error => {
+          node.isOld = true;
+          throw error;
+        });
+      }
+      await this.reload(node.children, isAll);
     }
   }
 
   // Reloads as many entries as were shown, plus `more`.  Open subfolders stay open.
   async load(node, more) {
-    const known = new Map(node.children.map(child => [child.key, child]));
-    node.row.setAttribute("aria-busy", "true");
+    node.row.ariaBusy = more > 0 ? "true" : null;
     try {
       const { found, next } = await list(node.key, node.from, node.end, Math.max(node.children.length + more, PAGE));
-      const had = node.children.length;
+      const known = new Map(node.children.map(child => [child.key, child]));
       node.children = found.map(item => {
         const child = known.get(item.key) ?? this.node(item, node);
         if (!item.isFolder && child.shown !== item.revision) {
@@ -134,30 +159,17 @@ export class Tree {
       node.next = next;
       const rest = next === null ? null : el("li.rest", { role: "none" },
         button(`Show ${PAGE} more`, async () => {
-          await this.load(node, PAGE);
-          node.children[had + PAGE]?.row.focus();
+          const shown = node.children.length;
+          await this.loadOrRetry(node, PAGE);
+          node.children[shown]?.row.focus();
         }));
       const none = found.length === 0 ? el("li.rest", { role: "none" }, "No keys") : null;
-      const about = el("li.rest.about", { role: "none" }, el("a", { href: linkTo(node.key, "folder") }, "Open this folder"));
+      const about = el("li.rest.about", { role: "none", identity: 0 }, el("a", { href: linkTo(node.key, "folder") }, "Open this folder"));
       about.style.setProperty("--level", node.level);
-      fill(node.group, about, node.children.map(c => c.element), rest, none);
-    } catch (error) {
-      fill(node.group, el("li.rest.wrong", { role: "none" }, error.message));
+      redraw(node.group, about, node.children.map(c => c.element), rest, none);
+    } finally {
+      node.row.removeAttribute("aria-busy");
     }
-    node.row.removeAttribute("aria-busy");
-  }
-
-  // Schedules a reload of the folder, so that a burst of changes causes only one.
-  changed(node) {
-    node.isOld = true;
-    node.timer ||= setTimeout(async () => {
-      node.isOld = false;
-      await this.load(node, 0);
-      node.timer = null;
-      if (node.isOld) { // it changed again during the load
-        this.changed(node);
-      }
-    }, 300);
   }
 
   // Returns the deepest open folder that contains the key.
@@ -169,15 +181,18 @@ export class Tree {
       }
       at = below;
     }
-    return at?.next === undefined ? null : at;
+    return at;
   }
 
   onChange({ key, what }) {
     const node = this.above(key);
     const shown = node?.children.find(c => (c.isFolder ? key.startsWith(c.key) : c.key === key));
-    if (node && !(shown?.isFolder && what !== "deleted")) {
-      this.changed(node);
+    const isAffected = !!node && !(shown?.isFolder && what !== "deleted");
+    // A folder whose last key is deleted leaves the one above it.
+    for (let at = node; isAffected && at; at = what === "deleted" ? at.parent : null) {
+      at.isOld = true;
     }
+    return isAffected;
   }
 
   // Opens the key's parent folders, as far as they exist.
@@ -199,14 +214,13 @@ export class Tree {
     const { node } = row;
     const rows = [...this.element.querySelectorAll(".row")].filter(r => r.offsetParent !== null);
     const at = rows.indexOf(row);
-    const isOpen = row.getAttribute("aria-expanded") === "true";
     const act = {
       ArrowDown: () => rows[at + 1],
       ArrowUp: () => rows[at - 1],
       Home: () => rows[0],
       End: () => rows.at(-1),
-      ArrowRight: () => (node.isFolder && !isOpen ? void this.open(node) : node.isFolder ? rows[at + 1] : null),
-      ArrowLeft: () => (isOpen ? void this.close(node) : node.parent?.row),
+      ArrowRight: () => (node.isFolder && !isOpen(node) ? void this.open(node) : node.isFolder ? rows[at + 1] : null),
+      ArrowLeft: () => (isOpen(node) ? void this.close(node) : node.parent?.row),
       Enter: () => void this.choose(node),
       " ": () => void this.choose(node),
     }[event.key];

@@ -40,22 +40,32 @@ export async function isTrialRevision({ key, revision, isRemoved }) {
   return key.endsWith("/") && !isRemoved && differOnlyInTrial(await facts(key, revision - 1), await facts(key, revision));
 }
 
-// Describes the unpublished edits that a directory's marker reports, like cmd/history/unpublished_edits.c.
-function unpublishedEdits(marker) {
-  const [texts, verdicts] = [[], new Map()];
-  const edit = machine => `An edit of the share in ${nameOf(marker.key)} on ${nameOf(machine)}`;
+// Reads the attributes of a directory's marker (cmd/share/README.md).  Returns the newest verdict of each share there,
+// and the records of the machines.  `share` is a word for a command.
+export function boardOf(marker) {
+  const [records, verdicts] = [[], new Map()];
   for (const [name, value] of trialRecords(marker)) {
-    const [, scope = "", machine, serial] = name.match(/^(f[\da-f]{8}\.)?(?:on\.([^@]+)@.*|([1-9]\d*))$/s) ?? [];
+    const [, scope = "", machine, serial] = name.match(/^(f[\da-f]{8}\.)?(?:on\.([^@]+)(?:@.*)?|([1-9]\d*))$/s) ?? [];
     const words = value.split(" ");
-    if (machine && words[0] === "failed") {
-      const share = /^\w[\w.:@-]*$/.test(words[1] ?? "") ? shellWord(words[1]) : "NAME";
-      texts.push(`${edit(machine)} has failed, and is not in the history. Correct the file there, or run 'keelfs share ${share} --reset' there.`);
+    if (machine) {
+      const hasFailed = name.includes("@") && words[0] === "failed";
+      const share = hasFailed && /^\w[\w.:@-]*$/.test(words[1] ?? "") ? shellWord(words[1]) : null;
+      records.push({ machine, hasFailed, share, isPackaged: words.includes("packaged") });
     } else if (serial && BigInt(serial) > (verdicts.get(scope)?.serial ?? 0n)) {
-      verdicts.set(scope, { serial: BigInt(serial), words });
+      const [outcome, judge = "", , , , revision] = words;
+      verdicts.set(scope, { serial: BigInt(serial), outcome, machine: judge, revision, isEdit: words.length > 2 && words.at(-1) === "edit" });
     }
   }
-  const claims = [...verdicts.values()].filter(({ words }) => words[0] === "trying" && words.length > 2 && words.at(-1) === "edit");
-  return [...texts, ...claims.map(({ words }) => `${edit(words[1])} is being tried, and is not in the history.`)];
+  return { records, verdicts: [...verdicts.values()] };
+}
+
+// Describes the unpublished edits that a directory's marker reports, like cmd/history/unpublished_edits.c.
+function unpublishedEdits(marker) {
+  const { records, verdicts } = boardOf(marker);
+  const edit = machine => `An edit of the share in ${nameOf(marker.key)} on ${nameOf(machine)}`;
+  return [...records.filter(record => record.hasFailed).map(({ machine, share }) =>
+    `${edit(machine)} has failed, and is not in the history. Correct the file there, or run 'keelfs share ${share ?? "NAME"} --reset' there.`),
+  ...verdicts.filter(({ outcome, isEdit }) => outcome === "trying" && isEdit).map(({ machine }) => `${edit(machine)} is being tried, and is not in the history.`)];
 }
 
 // Warnings for an undo of these keys, from the directories above them.

@@ -1,16 +1,19 @@
 // Compares a folder with its past, and restores it.
 import { range } from "./api.js";
+import { fitsOneRevision, obstacleIn, restoreAll } from "./batches.js";
 import { nameOf } from "./bytes.js";
+import { snapshot } from "./current.js";
 import { difference } from "./diff.js";
 import { ask, author, button, count, el, field, fill, notice, time, timeText } from "./dom.js";
 import { fileAt } from "./file.js";
 import { selectsReports } from "./live.js";
 import { authorsBetween, differences, revisionAt } from "./past.js";
-import { KEYS_MAX, isRegistration, releaseWarnings, restoreAll, tooLarge, withoutSpared } from "./restore.js";
+import { isRegistration, releaseWarnings, revertCommand, withoutSpared } from "./restore.js";
 import { mayWrite } from "./session.js";
 import { revert } from "./value.js";
 
 const SHOWN = 200; // differences
+const FOUND_MAX = 100000; // differences that the page restores
 const AUTHORS_SHOWN = 5; // for each key
 const HOUR = 3600000; // ms
 const SHORTCUTS = [["An hour ago", HOUR], ["A day ago", 24 * HOUR], ["A week ago", 7 * 24 * HOUR]];
@@ -42,15 +45,18 @@ function row(change, past, authors = new Map()) {
     newest.length > AUTHORS_SHOWN ? el("span.author", {}, `and ${count(newest.length - AUTHORS_SHOWN, "earlier author")}`) : null, body);
 }
 
+const commandFor = (folder, past) => revertCommand(folder, past.before, "--prefix --non-atomic ");
+
 async function confirmRestore(folder, changes, past, result) {
   const deleted = changes.filter(change => !change.old).length;
   const done = await ask("Restore this folder?", [el("p.key", {}, nameOf(folder) || "All keys"),
-    el("p", {}, `This restores ${count(changes.length - deleted, "key")} and deletes ${count(deleted, "key")}, in one revision.`),
+    el("p", {}, `This restores ${count(changes.length - deleted, "key")} and deletes ${count(deleted, "key")}, in ${
+      fitsOneRevision(changes) ? "one revision" : "several revisions, which other clients see one by one"}.`),
     ...releaseWarnings(changes).map(text => el("p.wrong", {}, text))],
-  "Restore", () => restoreAll(changes, past.before, past.after));
+  "Restore", showProgress => restoreAll(changes, past.before, past.after, { command: commandFor(folder, past), showProgress }));
   if (done) {
     fill(result, el("p", {}, `Restored ${count(changes.length, "key")} as revision ${done.revision}. ` +
-      `To undo that, restore revision ${done.revision - 1}.${done.warning}`));
+      `To undo that, restore revision ${fitsOneRevision(changes) ? done.revision - 1 : past.after}.${done.warning}`));
   }
 }
 
@@ -60,7 +66,8 @@ function restoreControl(folder, found, past, result) {
   const changes = withoutSpared(found, change => isRegistration(change) || isSparedReport(change));
   const reports = found.filter(isSparedReport).length;
   const spared = found.filter(isRegistration).length;
-  const why = found.length > SHOWN || changes.length > KEYS_MAX ? tooLarge(past.before)
+  const obstacle = found.length > FOUND_MAX ? `The page restores at most ${count(FOUND_MAX, "key")}.` : obstacleIn(changes);
+  const why = obstacle ? [obstacle, " Run: ", el("code.command", {}, commandFor(folder, past))]
     : changes.every(change => mayWrite(change.key)) ? null : "You cannot write all of these keys.";
   return [
     spared > 0 ? el("p.state", {}, `A restore leaves ${count(spared, "key")} with a lease alone, because running programs own such keys.`) : null,
@@ -92,16 +99,18 @@ export function undoSection(folder, from, end) {
     const past = { before: first, after: Number(after.value) || newest, isCurrent: !after.value };
     const found = [];
     for await (const change of differences(from, end, past.before, past.after)) {
-      if (found.push(change) > SHOWN) {
+      if (found.push(change) > (past.isCurrent ? FOUND_MAX : SHOWN)) {
         break;
       }
     }
     const { authors, isWhole } = await authorsBetween(from, end, Math.min(first, past.after), Math.max(first, past.after));
-    fill(result, el("p.state", {}, found.length === 0 ? "No differences." : found.length > SHOWN ? `The first ${count(SHOWN, "key")} that differ:`
+    const parts = [el("p.state", {}, found.length === 0 ? "No differences." : found.length > SHOWN ? `The first ${count(SHOWN, "key")} that differ:`
       : `${count(found.length, "key")} ${found.length === 1 ? "differs" : "differ"} from revision ${first}:`),
     el("ol.differences", {}, found.slice(0, SHOWN).map(change => row(change, past, authors.get(change.key)))),
     isWhole ? null : el("p.state", {}, "There are too many changes to list all their authors. The later ones are missing."),
-    past.isCurrent ? restoreControl(folder, found, past, result) : null);
+    past.isCurrent ? restoreControl(folder, found, past, result) : null].flat();
+    const isAffected = ({ key, revision }) => revision > past.after && key.startsWith(folder);
+    fill(result, past.isCurrent ? snapshot(parts, isAffected, "The folder may have changed since. Compare again.") : parts);
   };
   // Each comparison has an element of its own, so that a slow one cannot replace a later one.
   const compare = event => {

@@ -1,14 +1,14 @@
 // The view of one key, which shows and edits its value.
-import { cluster, put, range, remove, valueAt } from "./api.js";
-import { arrayOf, bytesOf, dump, nameOf, textOf } from "./bytes.js";
+import { VALUE_MAX, cluster, facts, isInDoubt, put, range, remove, valueAt } from "./api.js";
+import { arrayOf, bytesOf, dump, endOf, nameOf, textOf } from "./bytes.js";
+import { Follower } from "./current.js";
 import { difference } from "./diff.js";
-import { ask, author, button, concealed, count, el, field, fill, notice, size, time } from "./dom.js";
+import { ask, author, button, concealed, count, el, field, fill, notice, redraw, size, time } from "./dom.js";
 import { confirmSyntax, openEditor } from "./editor.js";
-import { describe, fieldsFor, fileAt, fileOf, recordOf } from "./file.js";
+import { CALL, CTIME, TIMES, crc32c, describe, directoriesOf, fieldsFor, fileAt, fileOf, recordOf } from "./file.js";
 import { History } from "./history.js";
-import { listen } from "./live.js";
-import { restore } from "./restore.js";
-import { mayWrite } from "./session.js";
+import { hasLinks, restore, revertCommand } from "./restore.js";
+import { mayRead, mayWrite } from "./session.js";
 
 const LOADED_MAX = 4 << 20; // bytes; larger values are only downloaded
 const SHOWN_MAX = 64 << 10;
@@ -44,72 +44,75 @@ function valueBox(value) {
   ];
 }
 
+// Resolves to true if a mount would show the new key as an ordinary file, or if the user wants it anyway.
+export async function confirmPlace(key) {
+  const names = directoriesOf(key).map(name => name.slice(0, -1)).filter(name => name && name !== key && mayRead(name));
+  const file = (await Promise.all(names.map(name => facts(name)))).find(Boolean)?.key;
+  const isDirectory = !key.endsWith("/") && mayRead(key + "/") &&
+    await range(key + "/", endOf(key + "/"), { keys_only: true, limit: 1, count_bounded: true }).then(({ keys }) => keys.length > 0, () => false);
+  const name = nameOf(file ?? key);
+  return (!file && !isDirectory) || !!await ask(`${name} is a ${file ? "file" : "directory"}`, [el("p", {}, file
+    ? `Mounts will show ${name} as a directory, and its contents as ${name}/%value. Programs that read the file will fail.`
+    : `Mounts will show the new key as ${name}/%value.`)], "Create anyway", () => true, { class: "danger" });
+}
+
 // Loading, saving and conflict checks run one at a time (enqueue), and none of them replaces an open editor.
 export class KeyView {
   constructor(key) {
     this.key = key;
-    // The open editor.  base: the key when editing began, at store revision `at`; seen: the key that Save replaces.
+    // The open editor.  base: the key when editing began, at store revision `at`; seen: the key that Save replaces;
+    // inputs: the number of changes by the user; sent: the saves that were tried.
     this.edit = null;
     this.head = el("div");
     this.body = el("div");
-    this.past = el("div");
-    this.element = el("article", {}, el("h2.key", { tabindex: "-1" }, el("bdi", {}, nameOf(key))), this.head, this.body, this.past);
-    this.seenAt = 0; // the store's revision at the last read
-    this.newest = 0; // the last revision known to have changed the key
+    this.history = new History(key, old => this.goBack(old));
+    this.follower = new Follower([this.head, this.body, this.history.element], () => this.enqueue(() => this.refresh()),
+      change => change.key === key);
+    this.element = el("article", {}, el("h2.key", { tabindex: "-1" }, el("bdi", {}, nameOf(key))), this.follower.element);
     this.queue = Promise.resolve();
-    const stop = listen(news => {
-      this.newest = news.findLast(change => change.key === key)?.revision ?? this.newest;
-      this.element.isConnected || this.isTyped ? this.catchUp() : stop();
-    });
   }
 
   // True if the editor has unsaved input, which must survive a visit to another view.
   get isTyped() {
-    return this.edit?.typed ?? false;
+    return this.edit?.inputs > 0;
   }
 
   enqueue(task) {
-    this.queue = this.queue.then(task).catch(error =>
-      fill(this.edit ? this.trouble : this.body, el("p.wrong", {}, error.message)));
-  }
-
-  catchUp() {
-    if (this.newest > this.seenAt && !this.isCatchingUp) {
-      this.isCatchingUp = true;
-      this.enqueue(() => {
-        this.isCatchingUp = false;
-        return this.newest > this.seenAt && this.refresh(this.history?.chooser.hidden === false);
-      });
-    }
+    const result = this.queue.then(task);
+    this.queue = result.catch(() => {});
+    return result;
   }
 
   load() {
     this.edit?.editor?.redraw(); // it loses its scroll position while another view is shown
-    this.enqueue(() => this.refresh());
+    return this.follower.refresh();
   }
 
   closeEditor() {
+    const hasFocus = this.body.contains(document.activeElement) || document.activeElement === document.body;
     this.edit = null;
-    this.load();
+    fill(this.body);
+    this.show();
+    if (hasFocus) {
+      this.body.querySelector(".actions button")?.focus();
+    }
   }
 
-  // keepHistory: the user is comparing revisions.
-  async refresh(keepHistory = false) {
+  async cancel() {
+    if (!this.isTyped || await ask("Discard your edit?", [el("p.key", {}, nameOf(this.key))], "Discard", () => true, { class: "danger" })) {
+      this.closeEditor();
+      this.load();
+    }
+  }
+
+  async refresh() {
     const { keys, revision } = await range(this.key, null, { keys_only: true });
     const now = keys[0]?.size <= LOADED_MAX ? await fileAt(this.key) : keys[0] ?? null;
-    this.seenAt = revision;
-    if (this.edit) {
-      this.showConflict(now);
-      return;
-    }
     this.now = now;
     this.nowAt = Math.max(revision, now?.revision ?? 0);
-    this.show();
-    if (!keepHistory) {
-      this.history = new History(this.key, mayWrite(this.key) ? old => this.goBack(old) : null);
-      fill(this.past, this.history.element);
-      this.history.page();
-    }
+    this.noteSave(now);
+    this.edit ? this.showConflict(now) : this.show();
+    await this.history.refresh(mayWrite(this.key));
   }
 
   show() {
@@ -117,12 +120,12 @@ export class KeyView {
     const disabled = !mayWrite(key);
     const refusal = disabled && cluster.hasQuorum ? el("p.state", {}, "You have read-only access to this key.") : null;
     if (!now) {
-      fill(this.head, el("p.facts", {}, "This key does not exist."));
-      fill(this.body, el(".actions", {}, button("Create", () => this.begin(""), { disabled })), refusal);
+      redraw(this.head, el("p.facts", {}, "This key does not exist."));
+      redraw(this.body, el(".actions", {}, button("Create", () => this.begin(""), { disabled })), refusal);
       return;
     }
     const file = fileOf(now);
-    fill(this.head, el("p.facts", {}, `Revision ${now.revision}, ${count(now.version, "version")}, ${size(now.size)}`,
+    redraw(this.head, el("p.facts", {}, `Revision ${now.revision}, ${count(now.version, "version")}, ${size(now.size)}`,
       now.time ? [", written ", time(now.time)] : null,
       now.lease === "0" ? null : [", lease ", el("a", { href: "#/leases" }, BigInt(now.lease).toString(16))], author(now.author)),
     el("p.facts", {}, describe(now).replace(/^./, letter => letter.toUpperCase())));
@@ -130,16 +133,16 @@ export class KeyView {
     const canType = now.value !== null && isTyped(now.value) && !(file.isLink && /[\r\n]/.test(now.value));
     const reveal = () => {
       this.isRevealed = true;
-      return valueBox(now.value);
+      this.show();
     };
-    fill(this.body,
+    redraw(this.body,
       !hasValue ? el("p.empty", {}, `A ${file.kind} has no value.`)
         : file.isLink ? el("pre.value", { "aria-label": "Link target" }, `→ ${nameOf(now.value)}`)
           : now.value === null ? el("p.empty", {}, "The value is too large to show. Download it instead.")
             : now.isSecret && !this.isRevealed ? concealed("value", reveal) : valueBox(now.value),
       el(".actions", {},
         hasValue ? button(canType ? "Edit" : "Replace", () => this.begin(canType ? now.value : null), { disabled }) : null,
-        hasValue ? button("Download", async () => save(key, now.value ?? (await valueAt(key)).value)) : null,
+        hasValue ? button("Download", () => valueAt(key).then(({ value }) => save(key, value), error => notice(error.message))) : null,
         button("Delete", () => this.delete(), { disabled, class: "danger" })),
       refusal);
   }
@@ -149,30 +152,37 @@ export class KeyView {
   // value: null if it cannot be edited as text.
   begin(value) {
     const isLink = this.now && fileOf(this.now).isLink && value !== null;
-    const edit = this.edit = { base: this.now, at: this.nowAt, seen: this.now };
+    const edit = this.edit = { base: this.now, at: this.nowAt, seen: this.now, inputs: 0, acknowledged: 0, sent: [] };
     const target = el("input", { spellcheck: "false", autocapitalize: "none", onkeydown: event => event.key === "Enter" && store() });
     const place = el("div.editor");
     const file = el("input", { type: "file", onchange: () => (place.inert = file.files.length > 0) });
     const store = () => {
-      const { seen } = edit; // as of the click
+      const { acknowledged } = edit; // as of the click
       if (value === null && file.files.length === 0) {
         notice("Choose a file first.");
         return;
       }
+      if (file.files[0]?.size > VALUE_MAX) {
+        fill(this.trouble, el("p.wrong", {}, `The page uploads at most ${size(VALUE_MAX)}. Copy this file to a mount instead.`));
+        return;
+      }
       this.enqueue(async () => {
+        const { inputs } = edit;
         const bytes = isLink ? bytesOf(target.value) : file.files.length > 0 ? await readFile(file.files[0]) : edit.editor.value();
-        if (edit === this.edit && (isLink || await confirmSyntax(this.key, bytes, edit.base?.value))) {
-          await this.store(edit, seen, bytes);
+        const isWanted = edit === this.edit && acknowledged === edit.acknowledged;
+        if (isWanted && (edit.base || await confirmPlace(this.key)) && (isLink || await confirmSyntax(this.key, bytes, edit.base?.value))) {
+          await this.store(edit, bytes, inputs);
         }
-      });
+      }).catch(error => fill(this.trouble, el("p.wrong", {}, !isInDoubt(error) ? error.message
+        : `It is not known yet whether the edit was saved. ${error.message}`))).then(() => this.load());
     };
-    const onInput = this.body.oninput = () => (edit.typed = true);
+    const onInput = this.body.oninput = () => edit.inputs++;
     this.trouble = el("div", { role: "alert" });
     fill(this.body,
       value === null ? el("p.state", {}, "This value cannot be edited as text. Upload a file to replace it.")
         : isLink ? field("New link target", target) : el("div.field", {}, el("span", {}, "New value"), place),
       isLink ? null : field(value === null ? "File" : "Or upload a file", file), this.trouble,
-      el(".actions", {}, button("Save", store, { class: "main" }), button("Cancel", () => this.closeEditor())));
+      el(".actions", {}, button("Save", store, { class: "main" }), button("Cancel", () => this.cancel())));
     if (isLink) {
       target.value = textOf(value);
       target.focus();
@@ -183,21 +193,57 @@ export class KeyView {
     }
   }
 
-  async store(edit, seen, value) {
-    const { base, at } = edit;
-    let done;
-    if (base && (!seen || fileOf(seen).kind !== fileOf(base).kind)) {
-      // The file was deleted or replaced by another kind.  Restore its attributes, so that a private file stays private.
-      done = await restore(this.key, at, value, seen?.revision ?? 0);
-    } else {
-      const attrs = base && fileOf(base).isLink ? recordOf(fieldsFor(seen, value)) : null;
-      done = { revision: await put(this.key, value, seen?.revision ?? 0, attrs), warning: "" };
+  // `inputs` is edit.inputs as of the value.
+  async store(edit, value, inputs) {
+    const { base, at, seen } = edit;
+    const sent = { inputs, size: value.length, sum: crc32c(value), revision: 0, warning: "" };
+    let attrs = null;
+    edit.sent.push(sent);
+    this.trouble.querySelector(":scope > .wrong")?.remove();
+    try {
+      if (base && (!seen || fileOf(seen).kind !== fileOf(base).kind)) {
+        // The file was deleted or replaced by another kind.  Restore its attributes, so that a private file stays private.
+        Object.assign(sent, await restore(this.key, at, value, seen?.revision ?? 0));
+      } else {
+        // A put without the record would make a link a file, and split a hard link.
+        if (base && (fileOf(base).isLink || hasLinks(seen))) {
+          attrs = recordOf(fieldsFor(seen, value).filter(one => ![TIMES, CTIME, CALL].includes(one.tag)));
+        }
+        sent.revision = await put(this.key, value, seen?.revision ?? 0, attrs);
+      }
+    } catch (error) {
+      sent.isInDoubt = isInDoubt(error);
+      throw error;
     }
-    if (done.revision !== 0) {
-      this.edit = this.edit === edit ? null : this.edit;
-      notice(`Saved as revision ${done.revision}.${done.warning}`);
+    if (sent.revision !== 0) {
+      // Until the key has been read again, this stands for it.
+      this.now = { key: this.key, lease: "0", ...(seen ?? base), ...sent, value, attrs: attrs ?? (seen ?? base)?.attrs ?? "",
+        version: (seen?.version ?? 0) + 1, author: "", time: null };
+      this.nowAt = sent.revision;
+      this.finishSave(sent, this.now);
     }
-    await this.refresh();
+  }
+
+  // Recognizes a save whose reply was lost.
+  noteSave(now) {
+    const isNew = this.edit && now && now.revision !== this.edit.seen?.revision;
+    const sent = isNew && this.edit.sent.findLast(one => one.isInDoubt && one.size === now.size && one.sum === now.sum);
+    if (sent) {
+      this.finishSave(sent, now);
+    }
+  }
+
+  // What was typed during the save stays in the editor, as an edit of the saved key.
+  finishSave(sent, now) {
+    const { edit } = this;
+    const hasMore = edit?.sent.includes(sent) && edit.inputs > sent.inputs;
+    notice(`Saved as revision ${now.revision}.${hasMore ? " What you typed meanwhile is not saved yet." : ""}${sent.warning}`);
+    if (hasMore) {
+      Object.assign(edit, { base: now, seen: now, at: this.nowAt, sent: [] });
+      fill(this.trouble);
+    } else if (edit?.sent.includes(sent)) {
+      this.closeEditor();
+    }
   }
 
   // Shows another client's change, which the user must acknowledge before Save can replace it.
@@ -212,21 +258,24 @@ export class KeyView {
     edit.warned = revision;
     const replace = event => {
       edit.seen = theirs;
+      edit.acknowledged++;
       fill(event.target.closest(".conflict"), el("p", {}, theirs ? `Save will overwrite revision ${revision}.` : "Save will recreate the key."));
     };
     fill(this.trouble, el(".conflict", {},
       el("p", {}, theirs ? `Another client changed this key in revision ${revision}. Your edit is not saved.`
         : "Another client deleted this key. Your edit is not saved."),
       author(theirs?.author), theirs ? difference(edit.seen, theirs) : null,
-      el(".actions", {}, button("Discard mine", () => this.closeEditor()), button("Keep mine", replace))));
+      el(".actions", {}, button("Discard mine", () => (this.closeEditor(), this.load())), button("Keep mine", replace))));
   }
 
   async delete() {
     const seen = this.now.revision;
-    const revision = await ask("Delete this key?", [el("p.key", {}, nameOf(this.key)),
-      el("p", {}, "You can restore it from its history until that is compacted.")], "Delete", async () => {
+    const revision = await ask("Delete this key?", [el("p.key", {}, nameOf(this.key)), this.now.size <= VALUE_MAX
+      ? el("p", {}, "You can restore it from its history until that is compacted.")
+      : el("p.wrong", {}, `The page cannot restore more than ${size(VALUE_MAX)}. Until the history is compacted, this can: `,
+        el("code.command", {}, revertCommand(this.key, this.nowAt)))], "Delete", async () => {
       const done = await remove(this.key, seen);
-      if (done === 0) {
+      if (done === 0 && await facts(this.key)) { // an earlier attempt may have lost its reply
         throw new Error("Another client changed this key, so it was not deleted. Cancel and review the change.");
       }
       return done;
@@ -238,11 +287,10 @@ export class KeyView {
   }
 
   goBack(revision) {
-    const seen = this.now?.revision ?? 0;
-    this.enqueue(async () => {
-      notice(await revert(this.key, revision, seen));
-      await this.refresh();
-    });
+    const [newest] = this.history.entries;
+    const seen = newest.isDeletion ? 0 : newest.revision;
+    this.restoring ??= this.enqueue(async () => notice(await revert(this.key, revision, seen)))
+      .then(() => this.load()).then(() => (this.restoring = null));
   }
 }
 
@@ -250,11 +298,14 @@ export class KeyView {
 // `at` is a later revision with the same value; the parent directories are restored from that revision.
 export async function revert(key, revision, seen, at = revision) {
   try {
+    if ((await facts(key, at)).size > VALUE_MAX) {
+      return `The page cannot restore more than ${size(VALUE_MAX)}. Run: ${revertCommand(key, at)}`;
+    }
     const old = await valueAt(key, at);
     const done = await restore(key, at, old.value, seen);
     return done.revision ? `Restored revision ${revision} as revision ${done.revision}.${done.warning}`
       : "Another client changed this key, so nothing was restored. Review the change and retry.";
   } catch (error) {
-    return error.message;
+    return isInDoubt(error) ? `It is not known whether the key was restored; see its history. ${error.message}` : error.message;
   }
 }

@@ -129,6 +129,10 @@ class Browser:
     def click_in_place(self) -> None:
         self.mouse({"type": "pointerDown", "button": 0}, {"type": "pointerUp", "button": 0})
 
+    def double_click_in_place(self, pause_ms: int) -> None:
+        click = {"type": "pointerDown", "button": 0}, {"type": "pointerUp", "button": 0}
+        self.mouse(*click, {"type": "pause", "duration": pause_ms}, *click)
+
     def click(self, name: str) -> None:
         """Retries if the page has redrawn the control between the search and the click."""
         def is_clicked() -> bool:

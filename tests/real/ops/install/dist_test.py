@@ -116,7 +116,7 @@ def each_archive_has_a_static_program_with_its_manual_and_notices(base):
         expect("init" in (tree / "man/man1/keelfs.1").read_text(), "the manual page lacks a command")
         expect("data\\-dir" in (tree / "man/man8/keelfs-server.8").read_text(), "the manual page lacks a flag")
         for library in ("glibc", "fuse3", "openssl", "lmdb", "libuv1", "nghttp2", "json-c", "libyaml", "protobuf-c",
-                        "libarchive", "libxcrypt", "zlib", "codemirror-js", "node-js-yaml"):
+                        "libarchive", "libxcrypt", "zlib", "codemirror-js", "node-js-yaml", "node-diff"):
             expect("copyright" in (tree / "notices" / (library + ".copyright")).read_text().lower(), library)
         expect((tree / "notices/Apache-2.0").exists() and (tree / "notices/LGPL-2.1").exists(), "a license is missing")
 

@@ -163,13 +163,13 @@ def the_page_holds_still_under_the_pointer(b: Browser, s: Server) -> None:
 
 
 @test(limit=120)
-def a_large_revert_is_one_row_with_its_command(b: Browser, s: Server) -> None:
+def a_large_revert_is_one_row_that_can_be_undone(b: Browser, s: Server) -> None:
     put_many(s, ["/large/%03d" % n for n in range(150)])
     remote.run("--endpoints", s.url, "revert", "--prefix", "/large/", "--to", "1", "--non-atomic", check=True)
     b.open(s.url + "/ui/#/changes//large/")
     b.sees("deleted /large/000, /large/001, /large/002 and 147 more")
-    expect_equal(rows(b, ".change:first-child > .actions button"), ["Diff"])
-    remote.run("--endpoints", s.url, *rows(b, ".change .command")[0].split()[1:], "--yes", check=True)
+    click_undo(b, rows(b, ".change .number")[0])
+    b.click("Undo")
     b.sees("(undone by")
 
 
@@ -312,13 +312,13 @@ def a_revision_with_over_a_thousand_keys_is_one_row(b: Browser, s: Server) -> No
     with contextlib.closing(Server(rig.directory())) as own:
         put_many(own, ["/d/%04d" % n for n in range(1100)])
         own.ask("kv/deleterange", key=coded("/d/"), range_end=coded("/d0"))
-        before = own.put("/later", "1") - 2
+        own.put("/later", "1")
         b.open(own.url + "/ui/#/changes")
         b.sees("Live", "/later", "deleted /d/0000, /d/0001, /d/0002 and 1097 more")
         b.js("location.hash = '#/folder//d/'")
         b.sees("Live", "and 1097 more")
         b.click("Compare")
-        b.sees("keys that differ", "--to %d" % before)
+        b.sees("keys that differ", "Restore 1,100 keys")
 
 
 @test(limit=120)
@@ -352,6 +352,7 @@ def an_edit_can_be_searched_and_is_not_lost_by_a_reload(b: Browser, s: Server) -
     tap.wait_until(lambda: b.js(asks), 5, "the question")
     expect(b.js("return find('option_200 ', false, false, true)"), "the browser's search")
     b.click("Cancel")
+    b.click("Discard")
 
 
 if __name__ == "__main__":

@@ -183,18 +183,20 @@ def deployments_show_releases_and_reports_as_text(b: Browser, s: Server) -> None
             subprocess.run([rig.keelfs(), "deploy", name, source, "--skip-offline", "-m", name + MARKUP, "--endpoints",
                             own.url], check=True, stdout=subprocess.DEVNULL)
         release = (own.get("/deploy/nginx/stable") or "").strip()
-        own.put("/deploy/haproxy/machines/web1", "state: idle\nconfirmed: original\ndrift: changed file\n")
+        report = "state: %s\nrelease: %s\nconfirmed: %s\nstep: 0\nerror: %s\n"
+        own.put("/deploy/haproxy/machines/web1", report % ("idle", "original", "original", ""))
+        own.put("/deploy/haproxy/machines/web2", report % ("idle", release, release, "") + "drift: changed file\n")
         b.sees("All services", "nginx" + MARKUP, "haproxy" + MARKUP, "1 behind, 1 drifted")
         b.click("nginx")
         b.sees(release[:8] + " (stable)", "via 127.0.0.1, keelfs", "No machine has an agent", "keelfs deploy nginx --release")
         for name, state, runs, error in (("web1", "idle", release, ""), ("web2", "failed", "original", MARKUP),
                                          ("web3", "idle", release, "x" * 5000), (MARKUP, MARKUP, MARKUP, "")):
-            own.put("/deploy/nginx/machines/" + name, "state: %s\nrelease: %s\nerror: %s\n" % (state, runs, error))
-        own.put("/deploy/nginx/trial", "release: %s\nmachines: web1\n" % ("ab" * 32))
+            own.put("/deploy/nginx/machines/" + name, report % (state, runs, runs, error))
+        own.put("/deploy/nginx/trial", "attempt: %s\nrelease: %s\nstep: 2\nmachines: web1\n" % ("0" * 16, "ab" * 32))
         b.sees("abababab is on trial on 1 machine")
         expect_equal([re.sub(r" [-\d ]*\d:\d\d:\d\d", "", row) for row in rows(b, "[aria-label=Machines] tbody tr")],
-                     [MARKUP + " unknown malformed", "web1 %s idle" % release[:8], "web2 original failed " + MARKUP,
-                      "web3 unknown malformed"], "the machines")
+                     ["web1 %s as last reported" % release[:8], "web2 original failed " + MARKUP, "web3 unknown malformed"],
+                     "the machines")
         expect(not b.js("return window.hurt || document.querySelector('main img')"), "a report became markup")
 
 
@@ -838,7 +840,7 @@ def a_restored_folder_has_its_links_kinds_and_owners(b: Browser, s: Server) -> N
 
 
 @test(limit=180, soak=SLOW_BROWSER)
-def a_folder_is_not_restored_if_it_is_exposed_or_too_large(b: Browser, s: Server) -> None:
+def a_folder_is_not_restored_if_it_is_exposed(b: Browser, s: Server) -> None:
     put_file(s, "/opened/", "", 0o700)
     put_file(s, "/opened/sub/kept", "", 0o644)
     before = put_file(s, "/opened/sub/key", "secret", 0o644)
@@ -854,16 +856,6 @@ def a_folder_is_not_restored_if_it_is_exposed_or_too_large(b: Browser, s: Server
     b.click("Restore")
     b.sees("Restored 2 keys")
     expect_equal(s.get("/opened/sub/key"), "secret", "the value")
-
-    put_many(s, ["/opened/sub/%d" % n for n in range(65)])
-    compare_folder(b, s, "/opened/", before)
-    b.sees("65 keys differ", "--non-atomic --to %d" % before)
-    for size in 1 << 20, 0:
-        after = [s.put("/heavy-undo/%d" % n, "x" * size) for n in range(4)][-1]
-    compare_folder(b, s, "/heavy-undo/", after - 4)
-    b.click("Restore 4 keys")
-    b.click("Restore")
-    b.sees("do not fit into one request", limit=30)
 
 
 @test(limit=120, soak=SLOW_BROWSER)

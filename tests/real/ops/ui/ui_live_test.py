@@ -1,0 +1,351 @@
+#!/usr/bin/env python3
+"""Each view of the web page follows the cluster or says that it is old, and agrees with the commands."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import select
+import signal
+import socket
+import threading
+import time
+from collections.abc import Iterator
+
+from harness import deployed, remote, rig, tap, trial_examples
+from harness.browser import ENTER, Browser
+from harness.joined import machines
+from harness.ports import free_ports
+from harness.tap import expect, expect_equal, test
+from ui_changes_test import mounted
+from ui_link_test import Command
+from ui_test import SLOW_BROWSER, Rig, Server, coded, key_page, put_many, rows
+
+tap.TESTS.clear()  # those of the imported files
+
+HIDE = """Object.defineProperty(document, 'hidden', { value: arguments[0], configurable: true });
+    document.dispatchEvent(new Event('visibilitychange', { bubbles: true }))"""
+
+
+@contextlib.contextmanager
+def three_members(*flags: str) -> Iterator[list[Server]]:
+    ports = free_ports(6)
+    urls = ["http://127.0.0.1:%d" % port for port in ports]
+    initial = ",".join("n%d=%s" % (n + 1, urls[n]) for n in range(3))
+    with contextlib.ExitStack() as stack:
+        members = [stack.enter_context(contextlib.closing(Server(
+            rig.directory(), "--name=n%d" % (n + 1), "--listen-peer-urls=" + urls[n], "--initial-advertise-peer-urls=" + urls[n],
+            "--listen-client-urls=" + urls[n + 3], "--initial-cluster=" + initial, *flags, start=False))) for n in range(3)]
+        start_all(members)
+        yield members
+
+
+def start_all(members: list[Server]) -> None:
+    for member in members:
+        member.spawn()
+    for member in members:
+        member.wait_ready()
+
+
+@contextlib.contextmanager
+def proxy(port: int) -> Iterator[str]:
+    """Serves the port below /keelfs/, and yields the page's address."""
+    def copy(near: socket.socket) -> None:
+        with near, contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port)) as far:
+            while data := (ready := select.select([near, far], [], [])[0][0]).recv(65536):
+                (far if ready is near else near).sendall(data.replace(b"T /keelfs/", b"T /", 1))
+
+    def accept() -> None:
+        with contextlib.suppress(OSError):
+            while True:
+                threading.Thread(target=copy, args=(listener.accept()[0],), daemon=True).start()
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        threading.Thread(target=accept, daemon=True).start()
+        yield "http://127.0.0.1:%d/keelfs/ui/" % listener.getsockname()[1]
+
+
+def add_users(s: Server, prefix: str = "/") -> None:
+    for name in ("root", "app"):
+        s.ask("auth/role/add", name=name)
+        s.ask("auth/user/add", name=name, password="pw")
+        s.ask("auth/user/grant", user=name, role=name)
+    s.ask("auth/role/grant", name="app", perm={"permType": "READWRITE", "key": coded(prefix), "range_end": coded(prefix[:-1] + "0")})
+    s.ask("auth/enable")
+
+
+def log_in(s: Server, name: str) -> str:
+    return str(s.ask("auth/authenticate", name=name, password="pw")["token"])
+
+
+def as_root(s: Server, *words: str) -> None:
+    remote.run("--endpoints", s.url, "--user=root:pw", *words, check=True)
+
+
+def sign_in(b: Browser, password: str = "pw") -> None:
+    b.sees("requires a user name", limit=20)
+    b.type("User name", "app")
+    b.type("Password", password)
+    b.press(ENTER)
+
+
+def read_status(s: Server, token: str) -> int:
+    return s.http("POST", "/v3/kv/range", json.dumps({"key": coded("/a")}), Authorization=token)[0]
+
+
+def is_old(b: Browser) -> bool:
+    return bool(rows(b, ".old"))
+
+
+def recovers(b: Browser, *texts: str) -> None:
+    b.sees(*texts, limit=40)
+    tap.wait_until(lambda: not is_old(b), 30, "the end of the mark")
+
+
+@test(limit=120)
+def signing_out_revokes_one_token_on_all_members(b: Browser, s: Server) -> None:
+    with three_members() as members:
+        add_users(members[0])
+        token, other = log_in(members[0], "app"), log_in(members[0], "app")
+        with socket.create_connection(("127.0.0.1", members[2].port)) as watch:
+            body = json.dumps({"create_request": {"key": coded("/a")}})
+            watch.sendall(("POST /v3/watch HTTP/1.1\r\nHost: 127.0.0.1\r\nAuthorization: %s\r\nContent-Length: %d\r\n\r\n%s" % (
+                token, len(body), body)).encode())
+            lines = watch.makefile()
+            expect(any("created" in line for line in lines), "the watch")
+            expect_equal(members[1].http("POST", "/v3/page/sign-out", "{}", Authorization=token)[0], 200)
+            expect(any("canceled" in line for line in lines), "the end of the watch")
+        for member in members:
+            expect_equal(read_status(member, other), 200, "the user's other token")
+            expect_equal(read_status(member, token), 401, "the revoked token")
+
+
+@test(limit=60)
+def nested_locks_are_listed_as_they_are_granted(b: Browser, s: Server) -> None:
+    with contextlib.closing(Server(rig.directory())) as own:
+        for number, name in enumerate(("/j/db/vacuum", "/j/db", "/j/db-x", "/app", "/app/migrate", "/app"), 1):
+            own.ask("lease/grant", TTL=600, ID=number)
+            own.ask("kv/put", key=coded("%s/%d" % (name, number)), lease=number)
+        wanted = [("4", True), ("6", False), ("5", True), ("2", False), ("3", True), ("1", True)]
+        listed = json.loads(remote.run("--endpoints", own.url, "locks", "-w", "json").stdout)["locks"]
+        expect_equal([(claim["lease"], claim["state"] == "holds") for claim in listed], wanted, "the command")
+        add_users(own, "/j/")
+        for user, claims in (("root", wanted), ("app", wanted[3:])):
+            view = json.loads(json.loads(own.http("POST", "/v3/page/view", "{}", Authorization=log_in(own, user))[2])["json"])
+            expect_equal([(claim["lease"], claim["holds"]) for claim in view["claims"]], claims, user)
+        for body, token, status in (("{}", "", 400), ('{"service": "web"}', log_in(own, "app"), 403),
+                                    ('{"service": "../x"}', log_in(own, "root"), 400)):
+            expect_equal(own.http("POST", "/v3/page/view", body, Authorization=token)[0], status, body)
+
+
+@test(limit=180, soak=SLOW_BROWSER)
+def signing_out_ends_every_tab(b: Browser, s: Server) -> None:
+    secret = rig.directory() + "/secret"
+    with open(secret, "w") as file:
+        file.write("s" * 32)
+    for flags, status in (((), 401), (("--auth-token=jwt,sign-method=HS256,priv-key=" + secret,), 200)):
+        with contextlib.closing(Server(rig.directory(), *flags)) as own:
+            own.put("/a", "private")
+            add_users(own)
+            key_page(b, own, "/a")
+            sign_in(b)
+            b.sees("private")
+            token = b.js("window.open(location.href, 'other'); return JSON.parse(sessionStorage.user)[1]")
+            other = "return window.open('', 'other').document.body?.innerText ?? ''"
+            tap.wait_until(lambda: "private" in b.js(other), 20, "the second tab")
+            b.click("Sign out")
+            b.sees("requires a user name")
+            tap.wait_until(lambda: "requires a user name" in b.js(other), 20, "the second tab's question")
+            expect_equal(b.js("const w = window.open('', 'other'); const n = w.sessionStorage.length; w.close(); return n"), 0)
+            expect_equal(read_status(own, token), status, "the token afterwards")
+
+
+@test(limit=180, soak=SLOW_BROWSER)
+def a_key_follows_after_a_new_sign_in_and_during_a_comparison(b: Browser, s: Server) -> None:
+    with contextlib.closing(Server(rig.directory(), "--auth-token-ttl=5")) as own:
+        first = own.put("/a", "first")
+        own.put("/a", "second")
+        add_users(own)
+        key_page(b, own, "/a")
+        sign_in(b)
+        b.click("Compare Revision %d with the newest" % first)
+        as_root(own, "put", "/a", "third")
+        b.sees("Revision %d (current)" % (first + 2), "-first", "+second")
+        b.js(HIDE, True)
+        as_root(own, "put", "/a", "hidden")
+        time.sleep(8)  # the token expires
+        expect(is_old(b), "a hidden tab looks current")
+        b.js(HIDE, False)
+        sign_in(b)
+        recovers(b, "hidden")
+        remote.run("--endpoints", own.url, "--user=root:pw", "user", "passwd", "app", "--interactive=false", input="new\n", check=True)
+        b.sees("requires a user name", limit=20)
+        b.click("Cancel")
+        b.sees("You are signed out")
+        expect(is_old(b), "a page that is signed out looks current")
+        b.click("Sign in again")
+        sign_in(b, "new")
+        recovers(b)
+        as_root(own, "put", "/a", "last")
+        as_root(own, "put", "/new-key", "")
+        b.sees("last", "new-key")
+
+
+@test(limit=400, soak=SLOW_BROWSER)
+def every_view_is_marked_and_recovers_behind_a_proxy(b: Browser, s: Server) -> None:
+    with three_members() as members, proxy(members[0].port) as page:
+        n1 = members[0]
+        n1.put("/first", "")
+        b.open(page)
+        for n, (place, key) in enumerate((("keys", "/%d"), ("folder//", "/%d"), ("changes", "/%d"), ("deploys", "/deploy/%d/stable"),
+                                          ("leases", "/%d/7")), 987650):
+            b.js("location.hash = '#/%s'" % place)
+            lost = members if n % 2 else members[1:]
+            for member in lost:
+                member.kill()
+            b.sees("does not respond" if n % 2 else "No quorum.", limit=30)
+            expect(is_old(b), place + " looks current")
+            expect(n % 2 or rows(b, "#banner a") == ["Details"], "the banner's link")
+            start_all(lost)
+            lease = n1.ask("lease/grant", TTL=600, ID=7)["ID"] if place == "leases" else 0
+            n1.ask("kv/put", key=coded(key % n), lease=lease)
+            recovers(b, str(n))
+
+
+@test(limit=300, soak=SLOW_BROWSER)
+def the_link_names_its_member_outlives_a_hidden_tab_and_ends_visibly(b: Browser, s: Server) -> None:
+    with three_members() as members:
+        flags = "--endpoints", ",".join(m.url for m in members), "--port=%d" % free_ports(1)[0]
+        with contextlib.closing(Command(*flags, "--ttl=%ds" % (4 * tap.SLOW))) as ui:
+            b.open(ui.link)
+            b.click("Members")
+            b.sees("this member")
+            b.js(HIDE, True)
+            time.sleep(6 * tap.SLOW)
+            b.js(HIDE, False)
+            expect_equal(ui.process.poll(), None, "the command, while the tab was hidden")
+            name = rows(b, "#node")[0]
+            frozen = members[int(name[-1]) - 1].process
+            frozen.send_signal(signal.SIGSTOP)
+            try:
+                tap.wait_until(lambda: is_old(b) or rows(b, "#node") != [name], 12, "the mark")
+                tap.wait_until(lambda: rows(b, "#node") != [name], 90, "the other member's name")
+            finally:
+                frozen.send_signal(signal.SIGCONT)
+            recovers(b)
+        with contextlib.closing(Command(*flags)):
+            b.sees("This tab is signed out", limit=20)
+            expect(is_old(b), "the old tab looks current")
+            b.js("sessionStorage.clear(); location.reload()")
+            b.sees("Run 'keelfs ui' for a new link")
+            expect("assword" not in b.text() and "Retry" not in b.text(), b.text())
+
+
+@test(limit=180, soak=SLOW_BROWSER)
+def locks_follow_their_holders_beside_many_leases(b: Browser, s: Server) -> None:
+    with contextlib.closing(Server(rig.directory())) as own:
+        for number in range(1, 124):
+            own.ask("lease/grant", TTL=600 + number, ID=number)
+            own.ask("kv/put", key=coded("/job/%x" % number if number > 120 else "/ttl/f%d" % number), value=coded("m%d" % number),
+                    lease=number)
+        add_users(own)
+        b.open(own.url + "/ui/#/leases")
+        sign_in(b)
+        cells = "[aria-label='Locks and elections'] td"
+        claims = ["127.0.0.1, m%d, lease %x" % (number, number) for number in (121, 122, 123)]
+        tap.wait_until(lambda: rows(b, cells) == [claims[0], " ".join(claims[1:])], 10, "the queue")
+        as_root(own, "lease", "revoke", "79")
+        tap.wait_until(lambda: rows(b, cells) == claims[1:], 10, "the next holder")
+
+
+def report(machine, text: str) -> None:
+    """Stands in for keelfs-report.service."""
+    os.makedirs(machine.root + "/run/keelfs-report", exist_ok=True)
+    machine.write("run/keelfs-report/new", text)
+    os.rename(machine.root + "/run/keelfs-report/new", machine.root + "/run/keelfs-report/services")
+
+
+@test(limit=300, soak=SLOW_BROWSER)
+def a_failed_deployment_stays_visible(b: Browser, s: Server) -> None:
+    with deployed.Site(rig.directory()) as site:
+        site.start("web")
+        site.deploy("good")
+        b.open(site.endpoints + "/ui/#/deploys")
+        site.launch(site.source("bad", "fail-reload")).ends(1)
+        b.sees("the last deployment failed")
+        b.click("app")
+        b.sees("was not made stable", "web: ", "the reload says no")
+        expect("keelfs" in rows(b, ".conflict .author")[0], "the deployer")
+        site.deploy("better")
+        tap.wait_until(lambda: not rows(b, ".conflict"), 10, "the end of the failure")
+        b.js("location.hash = '#/deploys/nosuch'")
+        b.sees("This service does not exist")
+
+
+@test(limit=400, soak=SLOW_BROWSER)
+def agents_and_shares_have_the_state_that_their_machines_report(b: Browser, s: Server) -> None:
+    n1, n2, n3 = ms = machines("n1", "n2", "n3")
+    for m in ms:
+        report(m, "app,agent,running nginx,share,running")
+    for member, token in zip(ms[1:], n1.init()):
+        member.join(n1, token)
+    for m in ms:
+        n1.run("put", "/deploy/app/machines/" + m.name, "state: idle\nrelease: original\nconfirmed: original\nstep: 0\n")
+    os.makedirs(n1.mount + "/etc/nginx")
+    trial_examples.report(n1.mount + "/etc/nginx", {"3": b"good n1 1 2 3 44 0 -", "on.n1@0123": b"failed nginx 01", "on.n2": b""})
+
+    def agree(*wanted: str) -> None:
+        tap.wait_until(lambda: rows(b, "[aria-label=Machines] .health") == list(wanted), 90, str(wanted), 0.3)
+        status = json.loads(n1.run("deploy", "app", "--status", "-w", "json"))
+        expect_equal([m["condition"] for m in status["machines"]], list(wanted), "the command")
+
+    with contextlib.closing(Command(environment=n1.environment)) as ui:
+        b.open(ui.link)
+        b.click("Deploys")
+        b.click("app")
+        agree("ok", "ok", "ok")
+        report(n2, "app,agent,failing,unit_failed,keelfs-agent@app nginx,share,failing,share_conflict,nginx")
+        agree("ok", "failing", "ok")
+        b.sees("Note: the agent of app does not work on n2")
+        n3.stop()
+        agree("ok", "failing", "not reported")
+        b.click("Shares")
+        b.sees("Shared in /etc/nginx/", "Revision 44 passed on n1", "a local edit that has failed", "in conflict",
+               "keelfs share nginx --publish", "not reported", limit=20)
+    for m in n1, n2:
+        m.stop()
+
+
+@test(limit=180, soak=SLOW_BROWSER)
+def a_redraw_keeps_the_focus_and_folders_are_what_they_seem(b: Browser, s: Server) -> None:
+    with mounted() as own:
+        put_many(own, ["/d/%03d" % n for n in range(120)])
+        b.open(own.url + "/ui/#/folder//d/")
+        b.sees("120 keys")
+        for name, first in (("Next entries", "050"), ("Next entries", "100"), ("Previous entries", "050")):
+            b.click(name)
+            tap.wait_until(lambda: rows(b, ".entries tbody th")[0] == first, 8, name)
+        b.js("document.querySelector('[title=\"/d/005\"]').focus()")
+        own.put("/d/000a", "")
+        b.sees("121 keys", "000a")
+        expect_equal(b.js("return document.activeElement.title"), "/d/005", "the focus in the tree")
+        own.ask("kv/deleterange", key=coded("/d/"), range_end=coded("/d0"))
+        b.sees("This folder does not exist")
+        b.click("Members")
+        b.sees("this member")
+        b.js("getSelection().selectAllChildren(document.querySelector('tbody th code')); document.querySelector('.skip').click()")
+        selected, revision = b.js("return String(getSelection())"), own.put("/e", "")
+        b.sees("revision %d," % revision)
+        expect_equal(b.js("return [String(getSelection()), location.hash]"), [selected, "#/members"])
+        expect(selected, "nothing was selected")
+        b.size(360, 740)
+        try:
+            b.js("return import('./dom.js').then(dom => dom.notice('x'.repeat(200)))")
+            expect(b.js("return notice.querySelector('button').getBoundingClientRect().right <= 360"), "the notice's width")
+        finally:
+            b.size(1280, 800)
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, lambda _: Rig())
