@@ -10,6 +10,7 @@
 #include "lib/kv/author.h"
 #include "lib/kv/locks.h"
 
+#define VALUE_MAX        (1 << 20) /* bytes that are read of a single key */
 #define RECORDS_PER_READ 64
 #define CLAIMS_MAX       2000 /* in a response */
 
@@ -64,8 +65,8 @@ static enum status add_entries(struct api_view *v, int64_t lease,
     for (size_t i = 0; st == ST_OK && i < count; i++) {
         struct kv_range_result r;
         int64_t revision;
-        const struct kv_range_spec spec = {.keys.key = keys[i],
-                                           .authors = true};
+        const struct kv_range_spec spec = {
+            .keys.key = keys[i], .value_max = VALUE_MAX, .authors = true};
         st = api_view_range(v, spec, &r, &revision);
         if (r.items_count > 0) {
             lock_claims_add(claims, &r.items[0]);
@@ -145,6 +146,7 @@ static enum status read_keys(void *arg, struct kv_range_spec spec,
     struct kv_range_result r;
     int64_t revision = 0;
     (void)reterr;
+    spec.value_max = spec.keys.end.size == 0 ? VALUE_MAX : 0;
     const enum status st = api_view_range(arg, spec, &r, &revision);
     struct kv_item *items = arena_new(arena, r.items_count + 1, sizeof *items);
     for (size_t i = 0; i < r.items_count; i++) {

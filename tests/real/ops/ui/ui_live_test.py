@@ -71,7 +71,8 @@ def add_users(s: Server, prefix: str = "/") -> None:
         s.ask("auth/role/add", name=name)
         s.ask("auth/user/add", name=name, password="pw")
         s.ask("auth/user/grant", user=name, role=name)
-    s.ask("auth/role/grant", name="app", perm={"permType": "READWRITE", "key": coded(prefix), "range_end": coded(prefix[:-1] + "0")})
+    s.ask("auth/role/grant", name="app",
+          perm={"permType": "READWRITE", "key": coded(prefix), "range_end": coded(prefix[:-1] + "0")})
     s.ask("auth/enable")
 
 
@@ -179,7 +180,8 @@ def a_key_follows_after_a_new_sign_in_and_during_a_comparison(b: Browser, s: Ser
         b.js(HIDE, False)
         sign_in(b)
         recovers(b, "hidden")
-        remote.run("--endpoints", own.url, "--user=root:pw", "user", "passwd", "app", "--interactive=false", input="new\n", check=True)
+        remote.run("--endpoints", own.url, "--user=root:pw", "user", "passwd", "app", "--interactive=false",
+                   input="new\n", check=True)
         b.sees("requires a user name", limit=20)
         b.click("Cancel")
         b.sees("You are signed out")
@@ -198,8 +200,8 @@ def every_view_is_marked_and_recovers_behind_a_proxy(b: Browser, s: Server) -> N
         n1 = members[0]
         n1.put("/first", "")
         b.open(page)
-        for n, (place, key) in enumerate((("keys", "/%d"), ("folder//", "/%d"), ("changes", "/%d"), ("deploys", "/deploy/%d/stable"),
-                                          ("leases", "/%d/7")), 987650):
+        for n, (place, key) in enumerate((("keys", "/%d"), ("folder//", "/%d"), ("changes", "/%d"),
+                                          ("deploys", "/deploy/%d/stable"), ("leases", "/%d/7")), 987650):
             b.js("location.hash = '#/%s'" % place)
             lost = members if n % 2 else members[1:]
             for member in lost:
