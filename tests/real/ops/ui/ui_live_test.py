@@ -219,12 +219,12 @@ def every_view_is_marked_and_recovers_behind_a_proxy(b: Browser, s: Server) -> N
 def the_link_names_its_member_outlives_a_hidden_tab_and_ends_visibly(b: Browser, s: Server) -> None:
     with three_members() as members:
         flags = "--endpoints", ",".join(m.url for m in members), "--port=%d" % free_ports(1)[0]
-        with contextlib.closing(Command(*flags, "--ttl=%ds" % (4 * tap.SLOW))) as ui:
+        with contextlib.closing(Command(*flags, "--ttl=%ds" % (15 * tap.SLOW))) as ui:
             b.open(ui.link)
             b.click("Members")
             b.sees("this member")
             b.js(HIDE, True)
-            time.sleep(6 * tap.SLOW)
+            time.sleep(17 * tap.SLOW)
             b.js(HIDE, False)
             expect_equal(ui.process.poll(), None, "the command, while the tab was hidden")
             name = rows(b, "#node")[0]
@@ -328,6 +328,8 @@ def a_redraw_keeps_the_focus_and_folders_are_what_they_seem(b: Browser, s: Serve
         for name, first in (("Next entries", "050"), ("Next entries", "100"), ("Previous entries", "050")):
             b.click(name)
             tap.wait_until(lambda: rows(b, ".entries tbody th")[0] == first, 8, name)
+        b.click("d/")
+        b.find("005", ".row .name")
         b.js("document.querySelector('[title=\"/d/005\"]').focus()")
         own.put("/d/000a", "")
         b.sees("121 keys", "000a")
