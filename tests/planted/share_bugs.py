@@ -34,7 +34,7 @@ SHARE_BUGS = [
     ("share-no-wake-up", "nothing wakes a machine that waits for a held file", RULES,
      "p->state == PATH_BUSY && p->hold != HOLD_NONE", "!BUG && p->state == PATH_BUSY && p->hold != HOLD_NONE"),
     ("share-dead-claim-stands", "the claim of a machine that is cut off is never taken over", RULES,
-     "d->memory->heard_ns + DEAD_NS", "(BUG ? d->facts->now_ns : d->memory->heard_ns) + DEAD_NS"),
+     "h->at_ns + DEAD_NS", "(BUG ? d->facts->now_ns : h->at_ns) + DEAD_NS"),
     ("share-standby-written", "a machine claims a trial on a standby", RULES,
      "CLAIM_ALLOWED && !d->made.may_be_standby;", "CLAIM_ALLOWED && (BUG || !d->made.may_be_standby);"),
     # --- paths ---
