@@ -39,7 +39,7 @@ SHARE_BUGS = [
      "CLAIM_ALLOWED && !d->made.may_be_standby;", "CLAIM_ALLOWED && (BUG || !d->made.may_be_standby);"),
     # --- paths ---
     ("share-conflict-overwritten", "the shared file wins a conflict", PATH_RULES,
-     "PATH_MERGED : PATH_CONFLICT;", "PATH_MERGED : BUG ? PATH_INCOMING : PATH_CONFLICT;"),
+     "return merge(p, f) && own_writes_plan(", "return BUG && !merge(p, f) ? PATH_INCOMING : merge(p, f) && own_writes_plan("),
     ("share-open-file-published", "a file is published while it is open for writing", PATH_RULES,
      "    return p->is_open || p->hold", "    return (!BUG && p->is_open) || p->hold"),
     ("share-intermediate-merged", "a playbook's intermediate version is merged in", PATH_RULES,
