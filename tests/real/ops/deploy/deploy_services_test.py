@@ -258,7 +258,7 @@ def agents_of_two_versions_and_both_modes(ms):
     def write(m, status, text):
         m.put("/root/nginx/conf.d/page.conf", 'server { listen 81; return %d "%s"; }\n' % (status, text))
     write(n1, 200, "one")
-    deploy(n1, "nginx", wanted="n3 web: replaces the whole directory")
+    deploy(n1, "nginx")
     write(n1, 503, "bad")
     for m in (n1, n2, web):
         refuse(n1, "nginx", m.name + ": health failed", "--first " + m.name)
