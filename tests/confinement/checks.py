@@ -54,7 +54,7 @@ def _is_same_directory(before, after):
 
 
 def without_deleted_marks(seen):
-    """A local user's denied lookup makes the kernel drop that name (GUARANTEES.md, "Weaknesses of mounts")."""
+    """A local user's denied lookup makes the kernel drop that name (LIMITS.md, "Weaknesses of mounts")."""
     return {(key, what): value.removesuffix(b" (deleted)") if what == "path" and _is_in_private_directory(key) else value
             for (key, what), value in seen.items()}
 

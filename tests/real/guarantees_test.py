@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Every promise of docs/reference/GUARANTEES.md has a test that `./dev test --all` runs, and tests/guarantees.txt,
+"""Every promise of docs/internals/GUARANTEES.md has a test that `./dev test --all` runs, and tests/guarantees.txt,
 which names them, has no other promises."""
 
 import glob
@@ -14,7 +14,7 @@ from harness import tap
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.join(HERE, os.pardir, os.pardir)
-PAGE = os.path.join(ROOT, "docs", "reference", "GUARANTEES.md")
+PAGE = os.path.join(ROOT, "docs", "internals", "GUARANTEES.md")
 TABLE = os.path.join(ROOT, "tests", "guarantees.txt")
 
 

@@ -2,7 +2,7 @@
  * calls one after another, so that each call has one right result whatever
  * faults occur. Stories test behaviour that spans several calls: locks,
  * directories, open descriptors and child processes. They expect what
- * docs/reference/GUARANTEES.md promises. Each story has its own file names,
+ * docs/internals/GUARANTEES.md promises. Each story has its own file names,
  * except for the shared counters and one shared directory. */
 
 #include <errno.h>

@@ -4,7 +4,7 @@ writes, truncations, holes and zeros at random places, syncs, sizes, closes and
 opens on any of three nodes' mounts, while leaders are killed. A second run adds
 mapped reads and writes. It kills no leader, since a page fault cannot be retried.
 
-What a failed close or fsync has done is not known (docs/reference/GUARANTEES.md): the file
+What a failed close or fsync has done is not known (docs/internals/GUARANTEES.md): the file
 must then hold the old or the new, and the test goes on with another file.
 
 --ops N: at least so many operations (default 1000, in the soak 20000).

@@ -42,7 +42,7 @@ def check(a, b, names):
         for walker in walkers:
             walker.kill()
             walker.join()
-    if KERNEL < (6, 14):  # docs/reference/GUARANTEES.md, R3
+    if KERNEL < (6, 14):  # docs/internals/GUARANTEES.md, R3
         tap.note("the old name was found %d times in %d renames" % (wrong.pop("old name: ok", 0), ROUNDS))
     expect_equal(dict(wrong), {}, "wrong answers in %d renames" % ROUNDS)
 
