@@ -1,5 +1,6 @@
 #include "lib/net/listener.h"
 
+#include <arpa/inet.h>
 #include <errno.h>
 #include <netdb.h>
 #include <stdlib.h>
@@ -7,6 +8,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "lib/net/interfaces.h"
 #include "lib/net/lookup.h"
 #include "lib/net/loop_internal.h"
 
@@ -31,6 +33,8 @@ struct waiting {
     struct loop_timer *retry;
     struct fault why;
     bool follows;
+    /* If the name has Debian's 127.0.1.1, listen on all addresses. */
+    bool may_widen;
 };
 
 struct listener {
@@ -212,6 +216,30 @@ static bool release_ipv6(struct loop *loop, uint16_t port)
     return false;
 }
 
+/* If the loop has a listener that occupies `port` on all addresses only because
+ * its name has 127.0.1.1, this reopens it there, and returns true. */
+static bool narrow(struct loop *loop, uint16_t port)
+{
+    list_each (link, &loop->listeners) {
+        struct listener *l = container_of(link, struct listener, loop_link);
+        union peer_socket_address *at = &l->options.at;
+        if (l->port == port && l->poll != NULL && l->waiting != NULL &&
+            l->waiting->may_widen && at->any.sa_family == AF_INET &&
+            peer_address_is_any(at)) {
+            close_socket(l);
+            l->waiting->may_widen = false;
+            at->v4.sin_addr.s_addr = inet_addr(DEBIAN_OWN_ADDRESS);
+            l->fd = listen_at(at, l->options.reuse_port, &l->port);
+            if (l->fd >= 0) {
+                l->poll = loop_poll_start(loop, l->fd, accept_some, l);
+                loop->report_move(l->waiting->address.text, DEBIAN_OWN_ADDRESS);
+            }
+            return true;
+        }
+    }
+    return false;
+}
+
 static int open_socket(struct loop *loop, const struct listener_options *o,
                        uint16_t *ret_port)
 {
@@ -224,7 +252,8 @@ static int open_socket(struct loop *loop, const struct listener_options *o,
                    : listen_at_any(AF_INET, port, o->reuse_port, ret_port);
     }
     const int fd = listen_at(&o->at, o->reuse_port, ret_port);
-    return fd < 0 && is_v6 && errno == EADDRINUSE && release_ipv6(loop, port)
+    return fd < 0 && errno == EADDRINUSE &&
+                   (narrow(loop, port) || (is_v6 && release_ipv6(loop, port)))
                ? listen_at(&o->at, o->reuse_port, ret_port)
                : fd;
 }
@@ -268,6 +297,21 @@ static enum status cannot_listen(const struct peer_address *address, int error,
                : fault_sys(reterr, error, "cannot listen on %s", address->text);
 }
 
+/* Replaces Debian's 127.0.1.1 with all addresses, unless another listener needs
+ * the port. */
+static void widen(const struct waiting *w, union peer_socket_address *at)
+{
+    bool widens = w->may_widen && lookup_is_placeholder(w->address.host, at);
+    list_each (link, &w->loop->listeners) {
+        const struct listener *l =
+            container_of(link, struct listener, loop_link);
+        widens &= l->waiting == w || l->port != peer_address_port(at);
+    }
+    if (widens) {
+        at->v4.sin_addr.s_addr = INADDR_ANY;
+    }
+}
+
 /* Returns false, with w->why set, if the address is not known within wait_ms.
  * A lookup that is still running then continues. */
 static bool resolve(struct waiting *w, int64_t wait_ms,
@@ -277,7 +321,7 @@ static bool resolve(struct waiting *w, int64_t wait_ms,
         return true;
     }
     if (w->lookup == NULL) {
-        w->lookup = lookup_start(&w->address);
+        w->lookup = lookup_start(&w->address, NULL);
     }
     if (!lookup_wait(w->lookup, wait_ms)) {
         return false;
@@ -289,26 +333,33 @@ static bool resolve(struct waiting *w, int64_t wait_ms,
     }
     lookup_free(w->lookup);
     w->lookup = NULL;
-    if (st == ST_OK && w->follows &&
-        lookup_is_placeholder(w->address.host, ret)) {
-        ret->v4.sin_addr.s_addr = INADDR_ANY;
+    if (st == ST_OK) {
+        widen(w, ret);
     }
     return st == ST_OK;
 }
 
 /* The old socket may overlap the new one, so it is closed first. It stays while
- * the name has no address of this machine. */
+ * the name still has its address, or has no other of this machine. A loopback
+ * address or 0.0.0.0 says nothing about where others arrive, so it replaces no
+ * address that still works. */
 static void follow(struct listener *l)
 {
     struct waiting *w = l->waiting;
     union peer_socket_address at;
     char old[NI_MAXHOST], ip[NI_MAXHOST];
+    const bool has_old = !peer_address_is_missing(&l->options.at);
+    if (w->lookup == NULL && has_old && !peer_address_is_any(&l->options.at)) {
+        w->lookup = lookup_start(&w->address, &l->options.at);
+    }
     if (!resolve(w, 0, &at)) {
         return;
     }
     lookup_write_ip(&l->options.at, old);
     lookup_write_ip(&at, ip);
-    if (strcmp(old, ip) == 0 || peer_address_is_missing(&at)) {
+    const bool is_vague = ip_is_loopback(ip) || peer_address_is_any(&at);
+    if (strcmp(old, ip) == 0 || peer_address_is_missing(&at) ||
+        (is_vague && has_old && !ip_is_loopback(old))) {
         return;
     }
     close_socket(l);
@@ -388,13 +439,14 @@ enum status listener_open_address(struct loop *loop,
                 strtol(address->port, NULL, 10) != 0 &&
                 strcmp(address->host, "localhost") != 0 &&
                 !peer_address_is_numeric(address, &o.at);
+    w.may_widen = w.follows && options->tls != NULL;
     const enum status st =
         blocks ? peer_address_lookup(loop, address, &o.at, reterr) : ST_OK;
     if (st != ST_OK) {
         return st;
     }
-    if (blocks && w.follows && lookup_is_placeholder(address->host, &o.at)) {
-        o.at.v4.sin_addr.s_addr = INADDR_ANY;
+    if (blocks) {
+        widen(&w, &o.at);
     }
     peer_why(&w.why, "cannot listen on %s: the name server has not responded",
              address->text);

@@ -46,8 +46,9 @@ typedef void listener_report(const char *address, const char *why);
 void listeners_allow_waiting(struct loop *l, listener_report *report);
 /* From now on, a listener that is opened with a host name moves when the name
  * gets another address of this machine, and calls `report`. If the name has
- * Debian's 127.0.1.1, it listens on all addresses, because it cannot know at
- * which one other machines arrive. Use this only if all ports authenticate. */
+ * Debian's 127.0.1.1, a listener that has TLS and a port of its own listens on
+ * all addresses, because it cannot know at which one other machines arrive. Use
+ * this only if the ports with TLS authenticate. */
 void listeners_follow_names(struct loop *l, void (*report)(const char *address,
                                                            const char *ip));
 /* Calls `visit` for each listener of the loop that waits for its address. */

@@ -14,18 +14,41 @@
 struct lookup {
     atomic_int references; /* one for the owner and one for the thread */
     struct peer_address address;
+    union peer_socket_address preferred; /* AF_UNSPEC: none */
     sem_t ended; /* posted after the fields below are set */
     enum status status;
     union peer_socket_address found;
     struct fault why;
 };
 
+static bool has_preferred(const struct lookup *l)
+{
+    struct addrinfo *list = NULL;
+    bool has = false;
+    if (l->preferred.any.sa_family == AF_UNSPEC ||
+        getaddrinfo(l->address.host, l->address.port, &peer_lookup_hints,
+                    &list) != 0) {
+        return false;
+    }
+    for (const struct addrinfo *i = list; i != NULL; i = i->ai_next) {
+        has |= i->ai_addrlen == peer_address_size(&l->preferred) &&
+               memcmp(i->ai_addr, &l->preferred, i->ai_addrlen) == 0;
+    }
+    freeaddrinfo(list);
+    return has;
+}
+
 static void *look_up(void *arg)
 {
     struct lookup *l = arg;
     struct loop *loop = NULL;
-    l->status = loop_new(&(struct loop_options){0}, &loop, &l->why);
-    if (l->status == ST_OK) {
+    if (has_preferred(l)) {
+        l->found = l->preferred;
+        l->status = ST_OK;
+    } else {
+        l->status = loop_new(&(struct loop_options){0}, &loop, &l->why);
+    }
+    if (loop != NULL) {
         l->status = peer_address_lookup(loop, &l->address, &l->found, &l->why);
     }
     loop_free(loop);
@@ -34,12 +57,16 @@ static void *look_up(void *arg)
     return NULL;
 }
 
-struct lookup *lookup_start(const struct peer_address *address)
+struct lookup *lookup_start(const struct peer_address *address,
+                            const union peer_socket_address *preferred)
 {
     struct lookup *l = xcalloc(1, sizeof *l);
     sigset_t all, before;
     pthread_t thread;
     l->address = *address;
+    if (preferred != NULL) {
+        l->preferred = *preferred;
+    }
     atomic_init(&l->references, 2);
     must(sem_init(&l->ended, 0, 0) == 0);
     (void)sigfillset(&all);
@@ -94,7 +121,7 @@ enum status lookup_now(const struct peer_address *address, int64_t wait_ms,
     if (peer_address_is_numeric(address, ret)) {
         return ST_OK;
     }
-    struct lookup *l = lookup_start(address);
+    struct lookup *l = lookup_start(address, NULL);
     const enum status st =
         lookup_wait(l, wait_ms)
             ? lookup_result(l, ret, reterr)

@@ -8,7 +8,10 @@
 
 struct lookup;
 
-struct lookup *lookup_start(const struct peer_address *address);
+/* If `preferred` is among the name's addresses, it is the result. It may be
+ * NULL. */
+struct lookup *lookup_start(const struct peer_address *address,
+                            const union peer_socket_address *preferred);
 /* Waits a limited time for the lookup, and returns true if it has ended. It
  * returns true only once. */
 bool lookup_wait(struct lookup *l, int64_t wait_ms);

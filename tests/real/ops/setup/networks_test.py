@@ -147,6 +147,52 @@ def a_member_follows_its_name(base):
     expect("firewall" not in await_status(member, "n1.test resolves to 10.9.0.12"), "the firewall is blamed")
 
 
+def named_member(base, hosts, settings):
+    """Starts a member that was set up while its name had the address 10.9.0.1."""
+    m = Host(base, "n1", Switch(), "10.9.0.1/24", "10.8.0.1/24")
+    m.use_hosts("10.9.0.1 n1.test\n")
+    m.set_up("init", "--address", "n1.test", "--mount=", "--tokens", "0")
+    m.use_hosts(hosts)
+    m.write("etc/keelfs/member.env", m.read("etc/keelfs/member.env") + settings)
+    m.launch()
+    return m
+
+
+def await_listener(m, address):
+    def listens():
+        expect(m.process.poll() is None, "the member has ended:\n" + m.log()[-1500:])
+        return address in m.listeners()
+    tap.wait_until(listens, 60, "listening on " + address, pause=0.2)
+
+
+@test(limit=120, needs=NEEDS)
+def a_name_at_127_0_1_1_exposes_no_plain_port(base):
+    m = named_member(base, "127.0.1.1 n1.test\n", "ETCD_LISTEN_METRICS_URLS=http://n1.test:9379\n")
+    tap.wait_until(lambda: len(m.listeners()) == 4, 60, "four ports", pause=0.2)
+    expect_equal([at for at in m.listeners() if at.startswith("127.")], ["127.0.1.1:9379"], "the local ports")
+
+
+@test(limit=120, needs=NEEDS)
+def a_name_at_127_0_1_1_shares_its_port(base):
+    for n, urls in enumerate(("https://10.9.0.1:2379,https://own.test:2379",
+                              "https://own.test:2379,https://10.9.0.1:2379")):
+        m = named_member("%s/%d" % (base, n), "10.9.0.1 n1.test\n127.0.1.1 own.test\n",
+                         "ETCD_LISTEN_CLIENT_URLS=%s\n" % urls)
+        for address in ("127.0.1.1:2379", "10.9.0.1:2379"):
+            await_listener(m, address)
+
+
+@test(limit=180, needs=NEEDS, soak="waits for lookups")
+def a_member_keeps_an_address_that_still_serves(base):
+    m = named_member(base, "10.9.0.1 n1.test clock.test\n", "ETCD_LISTEN_METRICS_URLS=http://clock.test:9379\n")
+    await_listener(m, "10.9.0.1:9379")
+    for hosts in ("10.8.0.1 n1.test\n10.9.0.1 n1.test\n", "127.0.1.1 n1.test\n", "127.0.0.2 n1.test\n"):
+        for clock in ("10.8.0.1", "10.9.0.1"):  # two moves of another port show that each name was looked up
+            m.use_hosts("%s%s clock.test\n" % (hosts, clock))
+            await_listener(m, clock + ":9379")
+        expect_equal(m.listeners(), ["10.9.0.1:%d" % port for port in (2379, 2380, 2381, 9379)], hosts)
+
+
 @test(limit=60, needs=(*NEEDS, "openssl"), soak="starts a member")
 def a_further_client_url_gets_into_the_certificate(base):
     m = Host(base, "n1", Switch(), "10.9.0.1/24")
