@@ -43,9 +43,11 @@ static void read_flag(const struct args *a, const char *flag,
     struct subnet unused;
     (void)snprintf(ret, NI_MAXHOST, "%.*s", (int)(size - 2 * brackets),
                    value + brackets);
-    const bool is_host =
-        pki_is_host(ret) && strspn(ret, "0.:") < strlen(ret) &&
-        (strchr(ret, ':') == NULL || subnet_parse(ret, &unused));
+    /* The resolver would take a typo such as 10.0.1 for an address. */
+    const bool is_meant_as_ip =
+        strchr(ret, ':') != NULL || ret[strspn(ret, "0123456789.")] == '\0';
+    const bool is_host = pki_is_host(ret) && strspn(ret, "0.:") < strlen(ret) &&
+                         (!is_meant_as_ip || subnet_parse(ret, &unused));
     if (size > 0 && !is_host && !address_is_selector(ret)) {
         ctl_fail(CTL_BAD_ARGS,
                  "--%s '%s' is not valid: give the IP address or host name at "
@@ -159,6 +161,15 @@ static int rank_link(const struct search *s, const struct interface_address *a)
     return rank;
 }
 
+/* `ip address` prints an address with its subnet, as in 10.0.0.7/24. */
+static bool is_spelled_out(const char *selector,
+                           const struct interface_address *a)
+{
+    struct subnet subnet;
+    return subnet_parse(selector, &subnet) &&
+           memcmp(subnet.bytes, a->subnet.bytes, sizeof subnet.bytes) == 0;
+}
+
 /* For IPv6, the kernel's source is often the newest address, which is no sign
  * that it will stay. */
 static int rank_of(const struct search *s, const struct interface_address *a)
@@ -182,6 +193,9 @@ static const struct interface_address *find_best(const struct search *s)
          a++) {
         const bool is_older = best != NULL && a->subnet.family == AF_INET6 &&
                               strcmp(a->interface, best->interface) == 0;
+        if (is_candidate(s, a) && is_spelled_out(s->selector, a)) {
+            return a;
+        }
         if (is_candidate(s, a) &&
             (best == NULL || rank_of(s, a) + is_older > rank_of(s, best))) {
             best = a;

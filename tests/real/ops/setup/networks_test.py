@@ -80,13 +80,14 @@ def init_takes_a_permanent_address_or_the_named_one(base):
     says(output, "Using the address 10.9.0.1 (eth0)", "192.168.56.11 (eth1)", "--address")
     for flags, wanted in ((["--address", "eth1"], ("192.168.56.11", "192.168.56.11")),
                           (["--address", "192.168.0.0/17"], ("192.168.56.11", "192.168.56.11")),
+                          (["--address", "10.9.0.60/24"], ("10.9.0.60", "10.9.0.60")),
                           (["--address", "10.9.0.50"], ("10.9.0.50", "10.9.0.50")),
                           (["--address", "203.0.113.1"], ("203.0.113.1", "10.9.0.1")),
                           (["--address", "203.0.113.1", "--listen", "eth1"], ("203.0.113.1", "192.168.56.11"))):
         expect_equal(chosen(m, *flags)[:2], wanted, " ".join(flags))
     says(m.set_up("init", "--address", "10.9.0.77", status=1), "not one of its addresses")
     for value, text in (("192.168.128.0/17", "matches no"), ("10.0.0.0/33", "is not valid"),
-                        ("10.9.0.1:2379", "is not valid")):
+                        ("10.9.0.1:2379", "is not valid"), ("10.9.1", "is not valid"), ("10.9.0.010", "is not valid")):
         says(m.set_up("init", "--address", value, status=128), text)
 
 
