@@ -6,6 +6,7 @@
 #include "cmd/ctl/advice.h"
 #include "cmd/ctl/json_result.h"
 #include "cmd/ctl/message.h"
+#include "cmd/flags/lifetime.h"
 #include "cmd/local/local_machine.h"
 #include "lib/base/text.h"
 #include "lib/net/loop.h"
@@ -85,6 +86,13 @@ const char *admin_read_prefixes(const struct args *a, struct buf *to)
         buf_printf(to, "%s%s", i > 0 ? "," : "", prefix);
     }
     return buf_text(to);
+}
+
+int64_t admin_read_lifetime_s(const struct args *a, const char *flag)
+{
+    struct fault why;
+    ctl_check(lifetime_check_unit(&a->flags, flag, &why), &why);
+    return args_ms(a, flag) / 1000;
 }
 
 char *admin_take(char **text, const char *separator)

@@ -21,6 +21,8 @@ void admin_expect_arguments(const struct args *a, size_t count);
 const char *admin_read_services(const struct args *a, const char *flag,
                                 struct buf *to);
 const char *admin_read_prefixes(const struct args *a, struct buf *to);
+/* Reads a certificate's lifetime. Ends the process if it needs a unit. */
+int64_t admin_read_lifetime_s(const struct args *a, const char *flag);
 
 /* Removes and returns the text up to the separator, or all of it. A list has
  * lines whose columns are separated by ", ", which no column contains. */

@@ -194,7 +194,7 @@ int ctl_cert_issue(const struct args *a)
     const struct credential_request q = {
         .user = user,
         .old_cert = &old_cert,
-        .lifetime_s = args_ms(a, "lifetime") / 1000,
+        .lifetime_s = admin_read_lifetime_s(a, "lifetime"),
         .prefixes = admin_read_prefixes(a, &prefixes),
         .deploys = admin_read_services(a, "deploy", &deploys),
         .is_read_only = args_bool(a, "read-only")};

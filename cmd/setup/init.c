@@ -9,6 +9,7 @@
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/json_result.h"
 #include "cmd/ctl/message.h"
+#include "cmd/local/admin_request.h"
 #include "cmd/local/clone_check.h"
 #include "cmd/setup/recovery_key.h"
 #include "cmd/setup/repeated_setup.h"
@@ -154,7 +155,7 @@ void init_check_flags(const struct args *a)
     if (args_ms(a, "ttl") < 1000) {
         ctl_fail(CTL_BAD_ARGS, "--ttl must be at least 1s");
     }
-    const int64_t lifetime_s = args_ms(a, "cert-lifetime") / 1000;
+    const int64_t lifetime_s = admin_read_lifetime_s(a, "cert-lifetime");
     if (lifetime_s < PKI_LIFETIME_S_MIN || lifetime_s > PKI_LIFETIME_S_MAX) {
         ctl_fail(
             CTL_ERROR,

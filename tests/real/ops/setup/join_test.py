@@ -795,6 +795,20 @@ def reloads_and_restores_keep_the_cluster_closed_and_usable(_):
     expect_equal(n1.read("cluster/a"), "1")
 
 
+@test()
+def a_lifetime_that_may_mean_days_needs_a_unit(_):
+    n1, = machines("n1")
+    for words in (["init", "--cert-lifetime", "90"], ["restore", "file", "--cert-lifetime", "2160"],
+                  ["cert", "issue", "alice", n1.root + "/alice", "--lifetime", "365"],
+                  ["secret", "shop/app", "--prefix", "/app/", "--lifetime", "87600"],
+                  ["server", "--data-dir", n1.root + "/data", "--pki-dir", n1.pki, "--cert-lifetime", "90"]):
+        done = n1.attempt(*words)
+        expect(done.returncode != 0 and "write %sd for days" % words[-1] in done.stderr, "%s: %s" % (words, done))
+    expect_equal(os.listdir(n1.root), [], "the files that were written")
+    n1.set_up("init", "--address", "127.0.0.1", "--cert-lifetime", "2592000")
+    expect("KEELFS_CERT_LIFETIME='2592000s'" in n1.read("etc/keelfs/member.env"), "a large number is not seconds")
+
+
 if __name__ == "__main__":
     OPTIONS = tap.parse(__doc__)
     raise SystemExit(1 if tap.run(OPTIONS, rig.NoNode()) else 0)
