@@ -194,6 +194,8 @@ bool route_search(const char *dir, const char *more)
 struct route_searcher {
     const char *dir;
     char *own;
+    struct buf suggested; /* for the next search; each ends with a comma */
+    struct buf more;      /* the running search's further addresses */
     pthread_t thread;
     bool has_thread, is_hurried;
     atomic_bool has_ended;
@@ -214,7 +216,7 @@ struct route_searcher *route_searcher_new(const char *dir, const char *own)
 static void *search(void *arg)
 {
     struct route_searcher *s = arg;
-    s->is_complete = route_search(s->dir, s->own);
+    s->is_complete = route_search(s->dir, buf_text(&s->more));
     s->has_ended = true;
     return NULL;
 }
@@ -222,6 +224,14 @@ static void *search(void *arg)
 void route_searcher_hurry(struct route_searcher *s)
 {
     s->is_hurried = true;
+}
+
+void route_searcher_suggest(struct route_searcher *s, const char *address)
+{
+    if (address[0] != '\0' && !has(buf_text(&s->suggested), address)) {
+        buf_printf(&s->suggested, "%s,", address);
+        s->is_hurried = true;
+    }
 }
 
 void route_searcher_tick(struct route_searcher *s)
@@ -242,7 +252,10 @@ void route_searcher_tick(struct route_searcher *s)
     s->is_hurried = false;
     s->has_ended = false;
     s->due_ns = now_ns + INTERVAL_NS;
-    if (s->own[0] != '\0' || file_exists(s->dir, PKI_PRIVATE) ||
+    buf_clear(&s->more);
+    buf_printf(&s->more, "%s%s", buf_text(&s->suggested), s->own);
+    buf_clear(&s->suggested);
+    if (s->more.size > 0 || file_exists(s->dir, PKI_PRIVATE) ||
         file_exists(s->dir, ROUTES_FILE)) {
         s->has_thread = pthread_create(&s->thread, NULL, search, s) == 0;
     }
@@ -253,6 +266,8 @@ void route_searcher_free(struct route_searcher *s)
     if (s->has_thread) {
         must(pthread_join(s->thread, NULL) == 0);
     }
+    buf_fini(&s->suggested);
+    buf_fini(&s->more);
     free(s->own);
     free(s);
 }

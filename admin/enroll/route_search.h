@@ -35,6 +35,9 @@ struct route_searcher *route_searcher_new(const char *dir, const char *own);
 void route_searcher_tick(struct route_searcher *s);
 /* Makes the next tick start a search, because the files may have changed. */
 void route_searcher_hurry(struct route_searcher *s);
+/* Makes the next tick start a search that also tries `address`, unless that is
+ * "". */
+void route_searcher_suggest(struct route_searcher *s, const char *address);
 void route_searcher_free(struct route_searcher *s);
 
 #endif

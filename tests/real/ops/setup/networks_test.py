@@ -237,6 +237,19 @@ def join_fails_only_if_the_machine_cannot_mount(base):
     expect_equal(calls.read(web.mount + "/file"), b"one", "the file")
 
 
+@test(limit=300, needs=NAT_NEEDS, soak="waits for timeouts")
+def a_member_behind_nat_gets_another_private_address(base):
+    site = Site(Switch(), "203.0.113.101", {"10.0.0.%d" % n: "203.0.113.%d" % n for n in (1, 2)})
+    n1, n2 = (Host(base, "n%d" % n, site, "10.0.0.%d/24" % n) for n in (1, 2))
+    start(n1, "init", "--address", "203.0.113.1", "--tokens", "0")
+    start(n2, *invitation(n1), "--address", "203.0.113.2")
+    n1.stop()
+    n1.sh("ip address flush dev eth0; ip address add 10.0.0.11/24 dev eth0; ip route add default via 10.0.0.254")
+    says(n1.run("move"), "address is 203.0.113.1,", "listens on 10.0.0.11")
+    n1.launch()
+    all_see_a_write(n1, [n1, n2], "moved")
+
+
 def live(base, members, mounts):
     """Shares a service, restarts each member, and rotates the CA."""
     machines = members + mounts
