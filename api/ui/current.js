@@ -19,7 +19,7 @@ export class Follower {
   constructor(content, load, isAffected = null) {
     this.load = load;
     this.isAffected = isAffected;
-    this.note = el("p.wrong", { role: "status" });
+    this.note = el("p", { role: "status" });
     this.element = el("div.follower", { identity: this }, this.note, content);
     this.element.follower = this;
     this.seenAtTick = ticks;
@@ -60,6 +60,7 @@ export class Follower {
 
   mark(reason) {
     this.element.classList.toggle("old", reason !== "");
+    this.note.classList.toggle("wrong", reason !== "");
     redraw(this.note, reason ? `${this.isLoaded ? "Not current: " : ""}${reason}` : null);
   }
 
