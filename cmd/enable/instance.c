@@ -97,7 +97,17 @@ const char *instance_text(struct instance *i, const char *format, ...)
     return arena_text(&i->arena, bytes_of(text));
 }
 
-/* A package with one service stands for that service, so that every machine
+/* An alias exists only where its unit is enabled, and is a lock of its own. A
+ * name with a version differs between machines. */
+static bool has_one_name(const struct unit *unit, const char *typed_unit)
+{
+    scoped_buf text = {0};
+    return strpbrk(unit->id, "@0123456789") == NULL &&
+           file_read("", unit->fragment_path, &text, NULL) == ST_OK &&
+           strstr(buf_text(&text), typed_unit) == NULL;
+}
+
+/* A package with one service stands for that service, if every machine then
  * takes the same lock. */
 static const char *find_service(struct instance *i, const char *name)
 {
@@ -107,7 +117,7 @@ static const char *find_service(struct instance *i, const char *name)
     if (unit == NULL || unit->load != LOAD_NOT_FOUND ||
         file_exists(i->dir, instance_text(i, "%s.env", name)) ||
         search_units(&i->arena, name, &found, NULL) != ST_OK ||
-        found.count != 1 || strchr(found.all->id, '@') != NULL) {
+        found.count != 1 || !has_one_name(found.all, own)) {
         return name;
     }
     const char *id = found.all->id;

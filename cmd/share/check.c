@@ -67,17 +67,21 @@ static bool counts(const struct share_settings *s, const struct records *r)
             bytes_equal(buf_bytes(&proven), bytes_of(s->check)));
 }
 
-/* A standby may lack what the files refer to, such as a floating address. */
-static bool stands_by(const struct share_settings *s)
+bool check_applies(const struct share_settings *s)
 {
     scoped_arena arena = {0};
     struct units daemons;
-    bool does = false;
-    (void)daemons_read(&arena, s->units, &daemons);
-    for (size_t i = 0; i < daemons.count; i++) {
-        does |= daemon_stands_by(share_machine_root(), &daemons.all[i]);
+    if (!s->has_known_check || !daemons_read(&arena, s->units, &daemons)) {
+        return s->check[0] != '\0';
     }
-    return does;
+    bool is_in_use = false;
+    for (size_t i = 0; i < daemons.count; i++) {
+        const struct unit *unit = &daemons.all[i];
+        const bool may_start =
+            unit_state_of(unit) != UNIT_STOPPED || unit->triggered_by.size > 0;
+        is_in_use |= may_start && !daemon_stands_by(share_machine_root(), unit);
+    }
+    return is_in_use;
 }
 
 bool check_passes(const struct share_settings *s, void (*pause)(void *arg),
@@ -86,7 +90,7 @@ bool check_passes(const struct share_settings *s, void (*pause)(void *arg),
     scoped_buf output = {0};
     struct records records;
     struct fault why;
-    if (s->check[0] == '\0' || (s->has_known_check && stands_by(s))) {
+    if (!check_applies(s)) {
         return true;
     }
     records_init(&records, s->name);

@@ -54,6 +54,16 @@ static void add_unit(struct service_survey *s, const char *name,
 
 /* --- templates --- */
 
+/* The packages of systemd have templates that are other services. */
+static bool is_named_alike(const char *pattern, const struct units *units)
+{
+    bool is = false;
+    for (size_t i = 0; i < units->count; i++) {
+        is |= strncmp(units->all[i].id, pattern, strcspn(pattern, "@")) == 0;
+    }
+    return is;
+}
+
 static bool has_instance_in_use(const char *pattern, const struct units *loaded)
 {
     bool has = false;
@@ -86,7 +96,8 @@ static void add_templates(struct service_survey *s,
         paths_of_unit(example, &paths);
         if (own->units.count == 0 ||
             (!example->is_static && any_is_within(&paths, &own->found)) ||
-            (!names_instance && has_instance_in_use(pattern, loaded))) {
+            (!names_instance && is_named_alike(pattern, &own->units) &&
+             has_instance_in_use(pattern, loaded))) {
             add_unit(s, pattern, example);
         }
     }
@@ -108,6 +119,8 @@ static void add_foreign(struct service_survey *s, const struct path_search *own)
     }
 }
 
+/* A service that only uses a file of the share, such as a certificate, has
+ * another first path. */
 static void add_if_it_reads(struct service_survey *s,
                             const struct path_search *own, struct unit *unit)
 {
@@ -124,15 +137,12 @@ static void add_if_it_reads(struct service_survey *s,
     }
     struct path_search other = {.dpkg = own->dpkg, .units = {unit, 1}};
     path_search_run(&other);
-    if (any_is_within(&other.found, &own->found)) {
+    if (unit_list_has(&own->found, buf_text(&other.found))) {
         add_unit(s, unit->id, unit);
         registry_each (path, &other.found) {
-            const bool is_single_file = fnmatch("/etc/default/*", path, 0) == 0;
-            unit_list_add(path_is_common(path) && !is_single_file ? &s->local
-                                                                  : &s->paths,
-                          path);
+            const bool has_options = fnmatch("/etc/default/*", path, 0) == 0;
+            unit_list_add(has_options ? &s->paths : &s->local, path);
         }
-        add_all(&s->local, &other.local);
     }
     path_search_fini(&other);
 }
