@@ -240,6 +240,7 @@ void search_explain(const char *name, struct buf *to)
     if (candidates.size > 0) {
         buf_printf(to, "name one of %s", buf_text(&candidates));
     } else {
-        buf_puts(to, "see 'systemctl list-unit-files --type=service'");
+        buf_puts(to, "install the service, or take its name from 'systemctl "
+                     "list-unit-files --type=service'");
     }
 }

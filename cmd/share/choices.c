@@ -328,7 +328,8 @@ static void survey_service(struct choices *c)
                             source_is_reachable(mount) ? mount : NULL);
         if (c->survey.units.size > 0 && c->survey.paths.size == 0) {
             ctl_fail(CTL_ERROR,
-                     "%s has no files in /etc: create them first, or name them "
+                     "cannot find files of %s to share: create them first, or "
+                     "name them "
                      "with 'keelfs share %s --directory PATH'",
                      c->name, c->name);
         }

@@ -45,10 +45,12 @@ static bool is_top(const char *directory)
 /* No package owns these, and keelfs's own settings are never shared. */
 static bool is_the_machines(const char *path)
 {
-    return matches("/etc/@(keelfs?(/*)|default/@(keelfs*|locale)|passwd|group|"
-                   "?(g)shadow|hosts|hostname|machine-id|resolv.conf|fstab|"
-                   "nsswitch.conf|environment|locale.conf|localtime|timezone)",
-                   path);
+    return matches(
+        "/etc/@(keelfs?(/*)|default/@(keelfs*|locale)|passwd|group|"
+        "?(g)shadow|hosts|hostname|machine-id|resolv.conf|fstab|"
+        "nsswitch.conf|environment|@(locale|vconsole).conf|localtime|"
+        "timezone)",
+        path);
 }
 
 /* --- names --- */

@@ -137,7 +137,10 @@ static void add_if_it_reads(struct service_survey *s,
     }
     struct path_search other = {.dpkg = own->dpkg, .units = {unit, 1}};
     path_search_run(&other);
-    if (unit_list_has(&own->found, buf_text(&other.found))) {
+    /* add_templates() has decided about the packages' instances. */
+    const bool is_decided =
+        strchr(unit->id, '@') != NULL && other.packages.size > 0;
+    if (!is_decided && unit_list_has(&own->found, buf_text(&other.found))) {
         add_unit(s, unit->id, unit);
         registry_each (path, &other.found) {
             const bool has_options = fnmatch("/etc/default/*", path, 0) == 0;

@@ -9,6 +9,7 @@
 #include "cmd/local/local_machine.h"
 #include "cmd/share/commands.h"
 #include "cmd/share/conversion.h"
+#include "cmd/share/existing.h"
 #include "cmd/share/follower.h"
 #include "cmd/share/packages.h"
 #include "cmd/share/roots.h"
@@ -122,6 +123,27 @@ static void begin_state(struct runner *r)
     runner_publish(r);
 }
 
+/* `systemctl start` with another name of a shared service would join its files
+ * a second time. */
+static enum status check_roots(const struct runner *r, struct arena *arena,
+                               struct fault *reterr)
+{
+    struct ledger l = {0};
+    const enum status st = roots_find_local(&r->settings, arena, &l, reterr);
+    for (size_t i = 0;
+         st == ST_OK && !records_exist(&r->records) && i < l.roots_count; i++) {
+        const char *other =
+            existing_overlap(arena, r->settings.name, l.roots[i].local, false);
+        if (other != NULL) {
+            return fault_set(reterr, ST_EXISTS,
+                             "keelfs-share@%s has %s already: run 'systemctl "
+                             "disable --now %s'",
+                             other, l.roots[i].local, r->settings.share);
+        }
+    }
+    return st;
+}
+
 static _Noreturn void start(const char *name)
 {
     static struct runner runner;
@@ -129,7 +151,7 @@ static _Noreturn void start(const char *name)
     const struct share_settings s = read_settings(&arena, name);
     struct fault why;
     runner_init(&runner, &s);
-    if (roots_find_local(&s, &arena, &(struct ledger){0}, &why) != ST_OK) {
+    if (check_roots(&runner, &arena, &why) != ST_OK) {
         follower_notify(false, "%s", why.text);
         ctl_fail(CTL_ERROR, "%s", why.text);
     }

@@ -67,10 +67,12 @@ def the_command_finds_paths_and_units(_):
         install(m, "tunnel4", {
             "/etc/tunnel/a.conf": "one\n", UNITS + "tunnel4.service": unit("ExecStart=sleep 1d"),
             UNITS + "tunnel@.service": reader("/etc/tunnel/%i.conf"),
+            UNITS + "login@.service": unit("ExecStart=sleep 1d"),
             UNITS + "tunnel-session@.service": "[Service]\nExecStart=cat /etc/tunnel/a.conf\n",
             UNITS + "tunnel-dump@.service": unit("Type=oneshot", "ExecStart=cat /etc/tunnel/a.conf")})
         m.must("systemctl start tunnel@a")
-        m.say("keelfs share tunnel4")
+        expect("tunnel@a.service" in m.say("keelfs share tunnel4 && keelfs share --stop tunnel4"), "the instance is missing")
+        m.say("systemctl start tunnel4 login@a && keelfs share tunnel4 && systemctl stop tunnel4 login@a")
         expect_equal(units_of(m, "tunnel4"), ["tunnel4.service", "tunnel@*.service"], "the units")
         expect("tunnel@a.service" in m.say("mkdir /srv/t; keelfs agent add tunnel4 --directory /srv/t/r"), "the agent's units")
 
@@ -79,10 +81,15 @@ def the_command_finds_paths_and_units(_):
         for name in "alerts", "probes":
             install(m, name, {"/etc/mon/%s.yml" % name: "", "/etc/default/" + name: "",
                               UNITS + name + ".service": unit("ExecStart=sleep 1d")})
-        m.must("systemctl start mon alerts")
+        m.put("/etc/systemd/system/user-of-a-key.service", unit("Environment=KEY=/etc/mon/mon.yml", "ExecStart=sleep 1d"))
+        m.must("mkdir /etc/user-of-a-key && systemctl daemon-reload && systemctl start mon alerts user-of-a-key")
         expect_equal(paths_in(m.say("keelfs share mon")), ["/etc/mon", "/etc/default/alerts"], "the paths")
         m.say("keelfs share alerts && keelfs share probes")
         expect_equal(units_of(m, "mon"), ["mon.service", "alerts.service", "probes.service"], "the units")
+
+        m.put("/etc/systemd/system/keelfs-share@alerts.service.d/path.conf", "[Service]\nEnvironment=DIRECTORY=/etc/mon\n")
+        m.refuses("systemctl daemon-reload; systemctl start keelfs-share@alerts", "failed")
+        m.say("systemctl stop keelfs-share@alerts; journalctl -u keelfs-share@alerts | grep 'keelfs-share@mon has /etc/mon'")
 
         # Like iptables-persistent and kea: the services are in other packages of the source.
         install(m, "rules-base", {UNITS + "filter.service": unit("ExecStart=sleep 1d")}, "Source: rules\n")
@@ -90,6 +97,8 @@ def the_command_finds_paths_and_units(_):
         expect_equal(paths_in(m.say("keelfs share rules")), ["/etc/rules"], "the paths")
         m.say("keelfs enable election rules && systemctl is-active keelfs-leader@filter filter")
         m.say("keelfs disable election rules && ! systemctl is-active keelfs-leader@filter")
+        install(m, "cache", {UNITS + "cache-server.service": unit("ExecStart=sleep 1d") + "Alias=cache.service\n"})
+        m.refuses("keelfs enable election cache", "did you mean cache-server.service")
         m.refuses("keelfs enable election x-dhcp-client", "the package x-dhcp-client has no service")
         m.refuses("keelfs enable election tunn", "name one of .*tunnel4")
         m.refuses("systemctl mask probes; keelfs enable election probes", "systemctl unmask probes")
@@ -121,7 +130,7 @@ def the_table_and_the_flags_choose_between_reloads_and_restarts(_):
         m.say("echo typo2 >/etc/nginx/conf && keelfs share nginx --publish --yes")
         m.say("echo good >/etc/nginx/conf && keelfs share nginx --publish --yes && systemctl restart keelfs-share@nginx")
         m.refuses("echo typo3 >/etc/nginx/conf && keelfs share nginx --publish --yes", "the check has failed")
-        m.say("mkdir -p /run/keelfs-standby && touch /run/keelfs-standby/nginx && keelfs share nginx --publish --yes")
+        m.say("systemctl stop nginx && keelfs share nginx --publish --yes")
 
 
 @in_the_soak

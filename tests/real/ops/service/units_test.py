@@ -455,8 +455,7 @@ def a_shared_configuration_reloads_and_boots_in_any_order(base):
         shut_down(m)
     in_network(n3, "ip address flush dev eth")
     for m in (web, n1, n3):
-        boot(m)
-        booted(m)
+        boot(m)  # a member's boot does not end without a quorum
         serves(m, "missed")
         say(m, "! journalctl -b | grep -i 'ordering cycle'")
         shut_down(m)
