@@ -126,18 +126,13 @@ static int lack_of_room(const struct fs_call *c, const struct kv_item *item)
                : ENOMEM;
 }
 
-static int wanted_access(const struct fs_call *c)
-{
-    return (c->flags & FS_OPEN_EXEC) != 0
-               ? X_OK
-               : ((c->flags & O_ACCMODE) != O_WRONLY ? R_OK : 0) |
-                     (is_for_writing(c->flags) ? W_OK : 0);
-}
-
 /* 0, or EACCES; by the attributes that hold now. */
 static int may_open(const struct fs_call *c, const struct fs_node *n)
 {
-    const int want = wanted_access(c);
+    const int want = (c->flags & FS_OPEN_EXEC) != 0
+                         ? X_OK
+                         : ((c->flags & O_ACCMODE) != O_WRONLY ? R_OK : 0) |
+                               (is_for_writing(c->flags) ? W_OK : 0);
     /* A CREATE may find a file that the kernel does not know. */
     const bool may = (c->flags & O_CREAT) != 0
                          ? fs_may_indirectly(c->fs, n, &c->who, want)
@@ -278,7 +273,6 @@ static void open_ask(struct fs_call *c)
 {
     struct fs_node *n = c->node;
     if (waits(c, n, open_ask) ||
-        fs_open_awaits_permission(c, wanted_access(c), open_ask) ||
         (reads_committed(c) && fs_open_awaits_writers(c, open_ask))) {
         return;
     }

@@ -8,9 +8,6 @@
  * copy of a log is complete, and waits for a save that is ending. Returns true
  * if `again` is called later. */
 bool fs_open_awaits_writers(struct fs_call *c, fs_step *again);
-/* For any open. It publishes the mode or owner that a new file's creator has
- * set, if only they give the caller this access. The result is as above. */
-bool fs_open_awaits_permission(struct fs_call *c, int want, fs_step *again);
 /* Ends an FSYNC of c->handle that has nothing to publish itself. It succeeds
  * once the replacements that other processes have begun are saved. */
 void fs_fsync_await_replacements(struct fs_call *c);

@@ -57,17 +57,13 @@ def log_of(root, path):
 
 
 @test(limit=60)
-def a_new_files_unpublished_mode_admits_a_reader_on_its_machine(base):
+def the_creators_close_keeps_another_machines_later_chmod(base):
     with served(base) as (_, roots):
-        for number, root in enumerate(roots):
-            # The reader is no descendant of the creator, and so does not share its write buffer.
-            creator = "import os; fd = os.open('f%d', os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600); " \
-                      "os.fchmod(fd, 0o644); input('.')"
-            with subprocess.Popen([sys.executable, "-c", creator % number], cwd=root, stdin=subprocess.PIPE,
-                                  stdout=subprocess.PIPE) as process:
-                process.stdout.read(1)
-                expect_equal(shell("cat f%d" % number, root, **OTHER), "", root)
-                process.communicate(b"\n")
+        fd = os.open(roots[0] + "/f", os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+        os.fchmod(fd, 0o644)
+        os.chmod(roots[1] + "/f", 0o600)
+        os.close(fd)
+        expect_equal([os.stat(root + "/f").st_mode & 0o777 for root in roots], [0o600] * len(roots))
 
 
 # A user must not read a private directory's history by creating a directory with its old name.

@@ -321,29 +321,6 @@ def a_file_is_written_and_given_attributes_in_one_revision(tree):
 
 
 @test()
-def a_private_files_first_attributes_go_out_with_its_contents(tree):
-    """As sed -i makes its temporary file."""
-    rig.need_root("chown")
-    tree.need_records()
-    a, b = tree.fresh("first attributes")
-    before, started = calls.revision(tree.a), time.monotonic()
-    with open(os.open(a + "/f", os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
-        os.fchown(file.fileno(), 0, 6)
-        os.fchmod(file.fileno(), 0o644)
-        file.write(b"v")
-    if time.monotonic() - started < IDLE * 0.9 and not tree.over_the_api():
-        expect_equal(calls.revision(tree.a) - before, 2, "revisions")
-    found = os.stat(b + "/f")
-    expect_equal((found.st_mode & 0o7777, found.st_gid, found.st_size), (0o644, 6, 1), "on the other mount")
-    with open(os.open(a + "/narrowed", os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o644), "wb") as file:
-        os.fchmod(file.fileno(), 0o600)
-        expect_equal(os.stat(b + "/narrowed").st_mode & 0o7777, 0o600, "a mode that excludes users")
-    with open(os.open(a + "/open", os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
-        os.fchmod(file.fileno(), 0o640)
-        tap.wait_until(lambda: os.stat(b + "/open").st_mode & 0o7777 == 0o640, 30, "the mode of a file that stays open")
-
-
-@test()
 def an_exclusive_file_loses_nothing_to_who_looks(tree):
     """Others look after any of the steps, which makes the file."""
     rig.need_root("chown")
