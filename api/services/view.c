@@ -9,12 +9,17 @@
 #include "lib/proto/overview.pb-c.h"
 #include "lib/proto/wire.h"
 
+/* A view needs a stack, and that of the locks reads the keys of all leases. */
+#define VIEWS_COST_MAX 256
+#define LOCKS_COST     32
+
 enum view_state { VIEW_READS_RANGE, VIEW_READS_LEASE, VIEW_DONE };
 
 struct api_view {
     struct api_call *call; /* NULL once the client has gone */
     const char *service;
     struct fiber *fiber;
+    size_t cost;
     enum view_state state;
     enum status status; /* of the last read, and finally of the view */
     struct buf json;
@@ -144,6 +149,7 @@ static void on_lease(struct kv_call *call)
 static void free_view(void *own)
 {
     struct api_view *v = own;
+    v->call->api->views_cost -= v->cost;
     v->call = NULL;
     if (v->state != VIEW_DONE) {
         fiber_go(v->fiber);
@@ -164,9 +170,17 @@ void api_page_view(struct api_call *c, struct bytes message)
         api_fail(c, API_NOT_SUPPORTED);
         return;
     }
+    const size_t cost = request->service[0] == '\0' ? LOCKS_COST : 1;
+    if (c->api->views_cost + cost > VIEWS_COST_MAX) {
+        api_fail_status(c, ST_TOO_MANY);
+        return;
+    }
+    c->api->views_cost += cost;
     struct api_view *v = xcalloc(1, sizeof *v);
-    *v = (struct api_view){
-        .call = c, .service = request->service, .fiber = fiber_new(run, v)};
+    *v = (struct api_view){.call = c,
+                           .service = request->service,
+                           .cost = cost,
+                           .fiber = fiber_new(run, v)};
     c->own = v;
     c->free_own = free_view;
     advance(c);

@@ -114,7 +114,7 @@ static enum status write_locks(struct api_view *v, struct json_writer *w)
     const struct bytes zero = {(const uint8_t *)"", 1};
     struct lock_claims claims = {0};
     size_t count = 0;
-    api_view_announce(v, (struct kv_keys){zero, zero});
+    api_view_announce(v, KV_LOCKS);
     enum status st = api_view_may_read(v, zero);
     if (st != ST_OK && st != ST_DENIED) {
         return st;
