@@ -17,6 +17,7 @@
 
 #define POLL_MS    100
 #define TIMEOUT_NS (600 * SECOND_NS)
+#define FINISH_NS  (30 * SECOND_NS)
 
 static enum status explain(const struct share_settings *s,
                            const struct buf *details, struct fault *reterr)
@@ -33,10 +34,11 @@ static enum status explain(const struct share_settings *s,
 
 /* A restart of the share forgets the order. */
 static enum status await_order(const struct share_settings *s, const char *id,
-                               struct buf *details, struct fault *reterr)
+                               int64_t timeout_ns, struct buf *details,
+                               struct fault *reterr)
 {
     scoped_arena arena = {0};
-    const int64_t deadline_ns = job_now_ns() + TIMEOUT_NS;
+    const int64_t deadline_ns = job_now_ns() + timeout_ns;
     const struct unit *unit = unit_read_one(&arena, s->share);
     const pid_t pid = unit != NULL ? (pid_t)unit->main_pid : 0;
     while (!fields_has(details, "served", id)) {
@@ -58,8 +60,8 @@ static enum status await_order(const struct share_settings *s, const char *id,
     return ST_OK;
 }
 
-enum status orders_give(const struct share_settings *s, enum share_order order,
-                        struct fault *reterr)
+static enum status give(const struct share_settings *s, enum share_order order,
+                        int64_t timeout_ns, struct fault *reterr)
 {
     static const char *const words[] = ORDER_WORDS;
     scoped_buf id = {0}, text = {0}, details = {0};
@@ -69,7 +71,9 @@ enum status orders_give(const struct share_settings *s, enum share_order order,
         share_message_send(s->name, SHARE_ORDER, buf_text(&text), reterr);
     (void)fflush(stdout);
     progress_begin("waiting for the service", NULL);
-    st = st == ST_OK ? await_order(s, buf_text(&id), &details, reterr) : st;
+    st = st == ST_OK
+             ? await_order(s, buf_text(&id), timeout_ns, &details, reterr)
+             : st;
     progress_end();
     if (st == ST_OK && !fields_has(&details, "copies", "")) {
         (void)printf("The files that differed are saved in %s.\n",
@@ -78,6 +82,20 @@ enum status orders_give(const struct share_settings *s, enum share_order order,
     return st == ST_OK && fields_has(&details, "differs", "yes")
                ? explain(s, &details, reterr)
                : st;
+}
+
+enum status orders_give(const struct share_settings *s, enum share_order order,
+                        struct fault *reterr)
+{
+    return give(s, order, TIMEOUT_NS, reterr);
+}
+
+void orders_let_finish(const struct share_settings *s)
+{
+    struct fault unused;
+    if (source_is_reachable(s->mount)) {
+        (void)give(s, ORDER_NONE, FINISH_NS, &unused);
+    }
 }
 
 /* --- --reset and --publish --- */

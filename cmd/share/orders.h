@@ -10,6 +10,9 @@
  */
 enum status orders_give(const struct share_settings *s, enum share_order order,
                         struct fault *reterr) MUST_USE;
+/* Waits up to half a minute for a change in progress, because a stop would take
+ * it back or leave it unpublished. */
+void orders_let_finish(const struct share_settings *s);
 /* `keelfs share --reset` and `--publish`: shows what the order would replace,
  * asks unless `is_confirmed`, and gives it. Failures end the process. */
 void orders_resolve(const struct share_settings *s, enum share_order order,

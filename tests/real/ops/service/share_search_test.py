@@ -113,6 +113,7 @@ def the_table_and_the_flags_choose_between_reloads_and_restarts(_):
         expect("restarts the service" in printed and "--restart=false" in printed, printed)
         expect("restarts the service" in m.say("keelfs share app"), "a second run has changed the share")
         expect("reloads the service" in m.say("keelfs share app --check true"), "a check gives no reloads")
+        m.say("echo last >/etc/app/conf && keelfs share --stop app && grep last /cluster/etc/app/conf")
 
         install(m, "nginx", {"/etc/nginx/conf": "typo\n", UNITS + "nginx.service": reader("/etc/nginx/conf", "ExecReload=true")})
         m.must("systemctl start nginx")
