@@ -21,9 +21,21 @@ static const char *list_addresses(const struct overview *o, const char *names,
     return buf_text(ret);
 }
 
+static bool has_problem(const struct overview *o, const char *code)
+{
+    bool has = false;
+    for (size_t i = 0; i < o->problems_count; i++) {
+        has |= strcmp(o->problems[i].code, code) == 0;
+    }
+    return has;
+}
+
 static bool explain_own_absence(struct overview *o, const struct machine_row *m)
 {
     char ip[NI_MAXHOST];
+    if (has_problem(o, "address_gone")) {
+        return true;
+    }
     if (!address_is_gone(m->address, ip)) {
         return false;
     }
@@ -71,10 +83,8 @@ static void add_wrong_listener(struct overview *o, const char *advertised,
                                const char *listened)
 {
     static const char code[] = "address_not_served";
-    for (size_t i = 0; i < o->problems_count; i++) {
-        if (strcmp(o->problems[i].code, code) == 0) {
-            return;
-        }
+    if (has_problem(o, code)) {
+        return;
     }
     warning(o, code,
             "this member advertises %s, but listens on %s\ncorrect the "
@@ -115,6 +125,12 @@ bool address_explains_link(struct overview *o, const struct machine_row *m,
     if (peer_address_parse(m->address, &advertised, &unused) != ST_OK) {
         return false;
     }
+    if (m->is_self && explain_own_absence(o, m)) {
+        return true;
+    }
+    union peer_socket_address at;
+    const bool has_name = !peer_address_is_numeric(&advertised, &at) &&
+                          strcmp(advertised.host, "localhost") != 0;
     const struct peer_address own =
         address_dialed(m->is_self ? m->address : m->private_address);
     const bool listens_elsewhere =
@@ -134,6 +150,13 @@ bool address_explains_link(struct overview *o, const struct machine_row *m,
                 "%s\nif it is behind NAT, on %s: keelfs move --address "
                 "PUBLIC-ADDRESS; otherwise allow TCP connections to %s",
                 names, m->name, advertised.host, m->name, m->peer_address);
+    } else if (has_name) {
+        warning(o, "link_blocked",
+                "%s cannot connect to %s at %s\non %s, check that %s resolves "
+                "to the address that %s has now; if it does, allow TCP "
+                "connections to that port",
+                names, m->name, m->peer_address, names, advertised.host,
+                m->name);
     } else {
         return false;
     }
