@@ -31,8 +31,10 @@ def long_running_commands():
 class Running:
     def __init__(self, machine, name, *words):
         self.machine, self.file = machine, name + ".log"
+        # A dozen commands start at once, and some give up after their first attempt to connect.
+        environment = {**machine.environment, "ETCDCTL_DIAL_TIMEOUT": "10s"}
         with open(os.path.join(machine.root, self.file), "w") as log:
-            self.process = subprocess.Popen([machine.binary, *words], env=machine.environment, stdout=log, stderr=log,
+            self.process = subprocess.Popen([machine.binary, *words], env=environment, stdout=log, stderr=log,
                                             stdin=subprocess.DEVNULL, preexec_fn=rig.die_with_parent)
 
     def output(self):
