@@ -19,6 +19,7 @@ struct reload {
     struct arena arena;
     struct units before; /* the daemons before the last reload */
     struct buf watched;  /* those that must survive it, each with a NUL */
+    bool may_be_early;   /* it came soon after the start of one of them */
     /* Until then, an exit without an error is put down to the reload. */
     int64_t blamed_ns;
 };

@@ -10,16 +10,21 @@ import tempfile
 from harness import calls, rig, tap
 
 # Every unit is active, and has no job. A reload records the first line of `conf`, and waits while the file `gate`
-# exists. A line that begins with "typo" makes it fail.
+# exists. A line that begins with "typo" makes it fail, and the file `deaf` does so once. The file `started` has the
+# time of the units' start, in monotonic microseconds, and `system` has the machine's state.
 SYSTEMCTL = r"""#!/bin/sh
 case "$*" in
 show*--*)
     [ -z "$SHOW_DELAY" ] || sleep "$SHOW_DELAY"
     while [ "$1" != -- ]; do shift; done
     shift
-    printf 'Id=%s\nLoadState=loaded\nActiveState=active\nResult=success\n\n' "$@" ;;
+    [ ! -f "$KEELFS_ROOT/started" ] || read -r time <"$KEELFS_ROOT/started"
+    printf "Id=%s\nLoadState=loaded\nActiveState=active\nResult=success\nActiveEnterTimestampMonotonic=$time\n\n" "$@" ;;
+is-system-running)
+    cat "$KEELFS_ROOT/system" ;;
 start*keelfs-reload@web.service)
     value=-
+    ! rm "$KEELFS_ROOT/deaf" 2>/dev/null || exit 1
     [ ! -f "$DIRECTORY/conf" ] || read -r value <"$DIRECTORY/conf"
     echo "$value" >>"$KEELFS_ROOT/loads"
     while [ -e "$KEELFS_ROOT/gate" ]; do sleep 0.05; done

@@ -10,6 +10,7 @@ import shutil
 import stat
 import struct
 import subprocess
+import time
 
 from harness import rig, tap
 from harness.calls import put, read, read_or_none
@@ -144,6 +145,19 @@ def a_failed_edit_stays_here_and_failed_shared_files_are_taken_back(base):
         put(share.source + "/conf", b"corrected\n")
         share.reload("the correction")
         expect_sides(share, {**NEW, "conf": b"corrected\n"})
+
+
+@test(limit=90)
+def a_reload_that_fails_just_after_the_services_start_or_in_a_shutdown_is_repeated(base):
+    with sharing(base, OLD) as share:
+        for value, age_s, system, kept, problems in ((b"1\n", 0, b"running\n", b"1\n", []),
+                                                     (b"2\n", 60, b"stopping\n", b"2\n", []),
+                                                     (b"3\n", 60, b"running\n", b"2\n", ["share_held_back"])):
+            with stopped(share):
+                put(share.source + "/conf", value)
+                fill(share.place, {"deaf": b"", "system": system, "started": b"%d\n" % ((time.monotonic() - age_s) * 1e6)})
+            share.settle(*problems)
+            expect_equal(share.read("conf"), kept, "the file")
 
 
 @test(limit=90)

@@ -420,6 +420,17 @@ def a_daemon_behind_a_group_starts_on_the_current_files(_):
             m.say("! journalctl -b | grep -i 'ordering cycle'")
 
 
+@in_the_soak
+def a_reload_that_a_shutdown_cancels_condemns_no_change(_):
+    with cluster(1) as (m,):
+        m.put("/etc/systemd/system/late.service", "[Unit]\nAfter=app.service keelfs.service\n[Service]\nType=oneshot\n"
+              "RemainAfterExit=yes\nExecStart=true\nExecStop=sh -c 'echo one >/cluster/etc/app/conf; sleep 6'\n")
+        m.say("systemctl start late")
+        m.reboot()
+        m.runs("one")
+        m.is_well()
+
+
 # --- the command ---
 
 @test(limit=900)
