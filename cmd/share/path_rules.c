@@ -108,6 +108,18 @@ static bool have_all_packaged(struct ledger *l, const struct share_path *p,
     return have_all;
 }
 
+static bool merge(struct share_path *p, const struct facts *f);
+
+/* Whether a received edit replaces what a package has left. A file that the
+ * package has generated, such as a key, may have to differ. */
+static bool package_yields(struct share_path *p, const struct facts *f)
+{
+    const bool is_rewritten = p->base.kind == ENTRY_FILE &&
+                              p->local.kind == ENTRY_FILE &&
+                              p->shared.kind == ENTRY_FILE;
+    return p->package == PACKAGE_PRISTINE || (is_rewritten && !merge(p, f));
+}
+
 /* An edit on either side ends a package's change. */
 static void settle_package(struct ledger *l, struct share_path *p,
                            const struct facts *f)
@@ -116,8 +128,10 @@ static void settle_package(struct ledger *l, struct share_path *p,
     if (is_unedited) {
         p->loaded = p->local; /* the package has reloaded the service */
     }
-    if (is_unedited && has_shared_change(p) && p->package == PACKAGE_PRISTINE) {
+    if (is_unedited && has_shared_change(p) && package_yields(p, f)) {
+        const bool is_only_here = p->package == PACKAGE_EDITED;
         ledger_agree(l, p, &p->local);
+        p->keeps_copy = is_only_here;
     } else if (!is_unedited || has_shared_change(p) ||
                have_all_packaged(l, p, f)) {
         p->package = PACKAGE_NONE;

@@ -345,6 +345,22 @@ def a_packages_change_stays_on_its_machine_and_an_edit_before_it_does_not(base):
 
 
 @test(limit=90)
+def a_received_edit_replaces_a_packages_rewrite_that_it_cannot_be_merged_with(base):
+    """iptables-persistent saves the rules at each upgrade, under a line with the time."""
+    with sharing(base, {"rules": b"# Monday\nold\n", "conf": LINES}) as share:
+        share.settle()  # it has added its hooks
+        run_dpkg(share, "sed -i s/Monday/Tuesday/ rules; sed -i s/1/packaged/ conf; echo here >key")
+        share.settle("share_local_change")
+        theirs = {"rules": b"# Friday\nnew\n", "conf": LINES.replace(b"5", b"there"), "key": b"there\n"}
+        with stopped(share):
+            fill(share.source, theirs)
+        share.settle("share_conflict")
+        merged = {**theirs, "conf": b"packaged\n2\n3\n4\nthere\n"}
+        expect_sides(share, {**merged, "key": b"here\n"}, merged)
+        expect_equal(saved(share, "rules"), [b"# Tuesday\nold\n"], "the copies")
+
+
+@test(limit=90)
 def a_publication_is_one_change_that_can_be_undone(base):
     with sharing(base, OLD) as share:
         since = int(read(base + "/a/.keelfs/revision"))
