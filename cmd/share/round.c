@@ -34,27 +34,61 @@ static void add_step(struct steps *to, struct share_path *p,
                       .earlier = &p->seen};
 }
 
+/* Returns the directory `from` without the rights that `now` takes away. */
+static struct entry narrowed(const struct entry *from, const struct entry *now)
+{
+    struct entry between = *from;
+    const uint32_t of_group =
+        from->gid == now->gid ? now->mode & 070 : (now->mode & 07) << 3;
+    between.mode &= 07700 | of_group | (now->mode & 07);
+    return between;
+}
+
+static bool are_directories(const struct entry *a, const struct entry *b)
+{
+    return a->kind == ENTRY_DIRECTORY && b->kind == ENTRY_DIRECTORY;
+}
+
 void steps_add(struct steps *to, struct share_path *p, const struct entry *from,
                const struct entry *now)
 {
-    const bool takes_two =
-        from->kind != ENTRY_NONE && now->kind != ENTRY_NONE &&
-        (from->kind == ENTRY_DIRECTORY) != (now->kind == ENTRY_DIRECTORY);
-    if (takes_two) {
-        add_step(to, p, from, ENTRY_MISSING);
+    struct entry between = *from;
+    if (are_directories(from, now)) {
+        between = narrowed(from, now);
+    } else if (from->kind == ENTRY_DIRECTORY || now->kind == ENTRY_DIRECTORY) {
+        between = *ENTRY_MISSING;
     }
-    add_step(to, p, takes_two ? ENTRY_MISSING : from, now);
+    const bool takes_two =
+        !entry_equal(from, &between) && !entry_equal(&between, now);
+    if (takes_two) {
+        add_step(to, p, from, &between);
+    }
+    add_step(to, p, takes_two ? &between : from, now);
 }
 
-/* Removals come first, from the leaves up. */
+/* A directory gets wider rights only once its files have their narrower ones.
+ */
+enum phase { PHASE_REMOVE, PHASE_CHANGE, PHASE_OPEN };
+
+static enum phase phase_of(const struct step *s)
+{
+    const struct entry closed = narrowed(&s->from, &s->to);
+    if (are_directories(&s->from, &s->to) && !entry_equal(&closed, &s->to)) {
+        return PHASE_OPEN;
+    }
+    return s->to.kind == ENTRY_NONE ? PHASE_REMOVE : PHASE_CHANGE;
+}
+
+/* Removals go from the leaves up. */
 static int compare_steps(const void *one, const void *other)
 {
     const struct step *a = one, *b = other;
-    const bool a_removes = a->to.kind == ENTRY_NONE;
-    if (a_removes != (b->to.kind == ENTRY_NONE)) {
-        return a_removes ? -1 : 1;
+    const enum phase phase = phase_of(a);
+    if (phase != phase_of(b)) {
+        return phase < phase_of(b) ? -1 : 1;
     }
-    return a_removes ? strcmp(b->key, a->key) : strcmp(a->key, b->key);
+    return phase == PHASE_REMOVE ? strcmp(b->key, a->key)
+                                 : strcmp(a->key, b->key);
 }
 
 void steps_sort(struct steps *steps)

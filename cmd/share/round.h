@@ -28,7 +28,8 @@ struct steps {
     size_t count, capacity;
 };
 
-/* Adds one step, or two if only one of the versions is a directory. */
+/* Adds one step, or two if only one of the versions is a directory, or if a
+ * directory both loses and gains rights. */
 void steps_add(struct steps *to, struct share_path *p, const struct entry *from,
                const struct entry *now);
 void steps_sort(struct steps *steps);

@@ -260,6 +260,25 @@ def an_acl_stays_local_and_opens_the_file_nowhere_else(base):
 
 
 @test(limit=90)
+def no_revision_shows_a_file_that_was_private_before_and_after_a_publication(base):
+    with sharing(base, {"opened/key": b"0", "closed/key": b"0"}) as share:
+        def publish(modes):
+            with stopped(share):
+                for path, mode in modes.items():
+                    os.chmod(share.directory + "/" + path, mode)
+            share.settle()
+            expect_equal({path: stat.S_IMODE(os.stat(share.source + "/" + path).st_mode) for path in modes}, modes)
+            return int(read(base + "/a/.keelfs/revision"))
+        first = publish({"opened": 0o700, "opened/key": 0o644, "closed": 0o705, "closed/key": 0o600})
+        last = publish({"opened": 0o755, "opened/key": 0o600, "closed": 0o750, "closed/key": 0o644})
+        for revision in range(first, last + 1):
+            for name in "opened", "closed":
+                at = "%s/a/.keelfs/at/%d/app/%s" % (base, revision, name)
+                expect(not (os.stat(at).st_mode & stat.S_IXOTH and os.stat(at + "/key").st_mode & stat.S_IROTH),
+                       "everybody can read %s/key" % at)
+
+
+@test(limit=90)
 def a_private_file_that_another_account_gets_is_reported(base):
     rig.need_root("a share")
     with contextlib.closing(rig.Node(base=base, mounts=("a",))) as node:
