@@ -1,13 +1,16 @@
 /* Both kinds of notes are stored as ledgers:
  *
  *   before-dpkg   revision: dpkg's process; base: the files; package: which of
- *                 them are edited; has_had_service: the service is installed
+ *                 them are edited; keeps_copy: which are links to others;
+ *                 accounts: a hash of the states of the packages with conffiles
+ *                 there; has_had_service: the service is installed
  *   packaged-N    base and packaged: a path before and after; has_had_service:
  *                 false if the service has been removed */
 
 #include "cmd/share/packages.h"
 
 #include <fcntl.h>
+#include <fnmatch.h>
 #include <glob.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -104,14 +107,48 @@ static struct share_path *find_path(struct ledger *l, const char *path)
     return NULL;
 }
 
-/* A conffile's line in dpkg's database is " PATH MD5 [FLAG...]". */
-static void note_conffile(const struct side *local, char *line)
+/* A conffile's line in dpkg's database is " PATH MD5 [FLAG...]". Returns
+ * whether that path is the share's, even if the file is missing. */
+static bool note_conffile(const struct side *local, char *line)
 {
-    struct share_path *p = find_path(local->ledger, strsep(&line, " "));
+    const char *path = strsep(&line, " ");
+    struct share_path *p = find_path(local->ledger, path);
+    bool is_shared = false;
+    for (size_t i = 0; i < local->ledger->roots_count; i++) {
+        is_shared |= path_is_within(path, local->ledger->roots[i].local);
+    }
     if (p != NULL && line != NULL && p->local.kind == ENTRY_FILE &&
         has_md5(local, p->key, line)) {
         p->package = PACKAGE_PRISTINE;
     }
+    return is_shared;
+}
+
+/* Returns a hash of the states of the packages that have conffiles there. */
+static uint64_t note_conffiles(const struct side *local)
+{
+    char path[PATH_MAX], *line = NULL;
+    size_t capacity = 0;
+    scoped_buf state = {0}, all = {0};
+    FILE *database = fopen(on_machine(DATABASE "/status", path), "re");
+    while (database != NULL && getline(&line, &capacity, database) > 0) {
+        if (line[0] == '\n') {
+            buf_clear(&state);
+        } else if (strncmp(line, " /", 2) == 0) {
+            if (note_conffile(local, line + 1)) {
+                buf_append(&all, buf_bytes(&state));
+                buf_clear(&state);
+            }
+        } else if (fnmatch("@(Package|Status|Version):*", line, FNM_EXTMATCH) ==
+                   0) {
+            buf_puts(&state, line);
+        }
+    }
+    free(line);
+    if (database != NULL) {
+        (void)fclose(database);
+    }
+    return hash_of(buf_bytes(&all));
 }
 
 /* A link that leads to an edited file, such as a renewed certificate's, must be
@@ -123,6 +160,7 @@ static void note_link(struct ledger *l, struct share_path *link)
     ledger_put_path(l, link->key, false, &path);
     const struct share_path *p =
         realpath(buf_text(&path), target) != NULL ? find_path(l, target) : NULL;
+    link->keeps_copy = p != NULL;
     if (p != NULL && p->package == PACKAGE_EDITED) {
         link->package = PACKAGE_EDITED;
     }
@@ -141,8 +179,6 @@ static bool has_service(const char *share)
 static bool look(const struct ledger *like, const char *share,
                  struct ledger *ret)
 {
-    char path[PATH_MAX], *line = NULL;
-    size_t capacity = 0;
     struct local_scan scan = {.side = {.ledger = ret}, .events = -1};
     memcpy(ret->roots, like->roots, sizeof ret->roots);
     ret->roots_count = like->roots_count;
@@ -155,16 +191,7 @@ static bool look(const struct ledger *like, const char *share,
         p->package =
             p->local.kind == ENTRY_FILE ? PACKAGE_EDITED : PACKAGE_PRISTINE;
     }
-    FILE *database = fopen(on_machine(DATABASE "/status", path), "re");
-    while (database != NULL && getline(&line, &capacity, database) > 0) {
-        if (strncmp(line, " /", 2) == 0) {
-            note_conffile(&scan.side, line + 1);
-        }
-    }
-    free(line);
-    if (database != NULL) {
-        (void)fclose(database);
-    }
+    ret->accounts = note_conffiles(&scan.side);
     ledger_each(p, ret)
     {
         if (p->local.kind == ENTRY_LINK) {
@@ -217,9 +244,22 @@ void packages_before(const char *share, pid_t dpkg)
     ledger_fini(&before);
 }
 
-/* Leaves only the changed paths in `after`. */
+/* Whether it changes a conffile, a link to one, or a directory's rights. Other
+ * packages add only directories, and links to their files elsewhere. */
+static bool concerns_conffiles(const struct share_path *old,
+                               const struct share_path *now)
+{
+    return old->keeps_copy || now->keeps_copy || old->base.kind == ENTRY_FILE ||
+           (old->base.kind == ENTRY_DIRECTORY &&
+            now->packaged.kind == ENTRY_DIRECTORY);
+}
+
+/* Leaves only the changed paths in `after`. A pristine change raises no
+ * warning, so it must not be one that somebody has made while dpkg was busy
+ * with other packages. */
 static void compare(struct ledger *before, struct ledger *after)
 {
+    const bool was_about_others = before->accounts == after->accounts;
     ledger_each(p, before)
     {
         (void)ledger_get(after, p->key);
@@ -231,7 +271,9 @@ static void compare(struct ledger *before, struct ledger *after)
             p->package == PACKAGE_EDITED || old->package == PACKAGE_EDITED;
         p->base = p->loaded = p->shared = old->base;
         p->package = is_edited ? PACKAGE_EDITED : PACKAGE_PRISTINE;
-        if (entry_equal(&p->base, &p->packaged)) {
+        const bool is_by_hand =
+            was_about_others && !is_edited && concerns_conffiles(old, p);
+        if (is_by_hand || entry_equal(&p->base, &p->packaged)) {
             p->base = p->loaded = p->shared = p->local = *ENTRY_MISSING;
             p->is_foreign = false;
         }

@@ -355,12 +355,29 @@ def a_packages_change_stays_on_its_machine_and_an_edit_before_it_does_not(base):
         share.settle()
         shared = {"conf": b"edit\n", "edited": b"0\n"}
         expect_sides(share, {**shared, "module": b"1\n"}, shared)
-        run_dpkg(share, "echo 1 >edited; ln -s edited to-edited; ln -s module to-module")
+        run_dpkg(share, 'echo 1 >edited; ln -s edited to-edited; ln -s module to-module; '
+                 'sed -i "1i Version: 2" "$KEELFS_ROOT/var/lib/dpkg/status"')
         share.settle("share_local_change")
         expect_equal(tree(share.source), shared, "the shared files after a package has replaced an edited one")
         expect_equal(share.order("publish"), [], "the problems after publishing")
         expect_equal([read_or_none(share.source + name) for name in ("/edited", "/module")], [b"1\n", None])
         expect_equal([os.path.islink(share.source + name) for name in ("/to-edited", "/to-module")], [True, False])
+
+
+@test(limit=90, needs=["md5sum"])
+def what_happens_to_conffiles_and_their_links_while_dpkg_is_busy_with_other_packages_is_an_edit(base):
+    with sharing(base, {"conf": b"0\n", "site": b"1\n"}) as share:
+        os.symlink("site", share.directory + "/old")
+        share.settle()  # it has added its hooks
+        sums = subprocess.check_output(["md5sum", share.directory + "/conf", share.directory + "/site"])
+        put(share.place + "/var/lib/dpkg/status", b"Package: other\nVersion: 1\n\nPackage: web\nVersion: 1\nConffiles:\n" +
+            re.sub(rb"(\w+)  (.*)", rb" \2 \1", sums))
+        run_dpkg(share, 'rm old site; ln -s conf new; chmod 750 .; ln -s /usr/share/module module; '
+                 'sed -i 2s/1/2/ "$KEELFS_ROOT/var/lib/dpkg/status"')
+        share.settle()
+        shared = {"conf": b"0\n", "new": "conf"}
+        expect_sides(share, {**shared, "module": "/usr/share/module"}, shared)
+        expect_equal(stat.S_IMODE(os.stat(share.source).st_mode), 0o750, "the shared directory's mode")
 
 
 @test(limit=90)
