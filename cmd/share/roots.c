@@ -86,6 +86,21 @@ static enum status check_local(const struct share_settings *s, const char *path,
     return ST_OK;
 }
 
+/* An agent replaces its directory by a link to a release, which a share would
+ * join, and so overwrite. */
+static enum status check_undeployed(const struct share_settings *s, size_t root,
+                                    const char *real, struct fault *reterr)
+{
+    char agents[PATH_MAX];
+    return path_is_within(real, path_join(share_machine_root(),
+                                          "var/lib/keelfs-agent", agents))
+               ? fault_set(reterr, ST_INVALID,
+                           "cannot share %s, because an agent deploys it: run "
+                           "'keelfs share --stop %s', or remove the agent",
+                           s->roots[root].local, s->name)
+               : ST_OK;
+}
+
 static enum status check_distinct(const struct ledger *l, size_t root,
                                   bool is_source, struct fault *reterr)
 {
@@ -120,6 +135,7 @@ enum status roots_find_local(const struct share_settings *s,
             ret->roots[i].local = arena_text(arena, bytes_of(real));
             st = check_local(s, real, reterr);
         }
+        st = st == ST_OK ? check_undeployed(s, i, real, reterr) : st;
         st = st == ST_OK ? check_distinct(ret, i, false, reterr) : st;
     }
     return st;

@@ -188,6 +188,19 @@ def a_missing_directory_is_not_an_edit(base):
 
 
 @test(limit=90)
+def a_release_that_has_replaced_the_directory_is_not_overwritten(base):
+    with sharing(base, OLD) as share:
+        release = share.place + "/var/lib/keelfs-agent/web/releases/1"
+        with stopped(share):
+            fill(release, {"conf": b"deployed\n"})
+            shutil.rmtree(share.directory)
+            os.symlink(release, share.directory)
+        tap.wait_until(lambda: share.process.poll() is not None or share.loads(), 30, "the refusal")
+        expect_equal((tree(release), tree(share.source)), ({"conf": b"deployed\n"}, OLD), "the files")
+        expect("because an agent deploys it" in share.output(), share.output())
+
+
+@test(limit=90)
 def an_old_or_lost_ledger_publishes_nothing(base):
     with sharing(base, {"conf": b"0\n"}) as share:
         with stopped(share):
