@@ -95,6 +95,18 @@ TEST(flags_file, only_read_leases_has_variables_with_both_prefixes)
     }
 }
 
+TEST(flags_file, a_meaningless_read_leases_variable_is_only_a_warning)
+{
+    struct rig r = {.path = "unused"};
+    char pair[] = "KEELFS_READ_LEASES=disabled";
+    flags_init(&r.flags, server_flags, server_flags_count);
+    EXPECT_INT(flags_read_environment(&r.flags, (char *[]){pair, NULL}, NULL),
+               ST_OK);
+    EXPECT(!flags_given(&r.flags, "read-leases"));
+    EXPECT(strstr(review(&r), "KEELFS_READ_LEASES: ignored") != NULL);
+    flags_fini(&r.flags);
+}
+
 TEST(flags_file, values_lists_and_groups_are_flags)
 {
     struct rig r;
