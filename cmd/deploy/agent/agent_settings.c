@@ -215,12 +215,10 @@ static enum status check(const struct agent_settings *s, const char *file,
                          "hyphens and underscores",
                          s->machine);
     }
-    if (!are_ports(s->ports) || s->grace_ms < 0) {
+    if (!are_ports(s->ports)) {
         return fault_set(reterr, ST_INVALID,
-                         s->grace_ms < 0
-                             ? "the setting 'grace' must not be negative"
-                             : "the setting 'ports' must list TCP ports or "
-                               "addresses, such as 22,10.0.0.7:443");
+                         "the setting 'ports' must list TCP ports or "
+                         "addresses, such as 22,10.0.0.7:443");
     }
     if (s->timeout_ms <= 0 || s->interval_ms <= 0) {
         return fault_set(reterr, ST_INVALID,
@@ -370,6 +368,12 @@ static const char *find_mistakes(struct agent_settings *s,
     static const char *const commands[] = {"check", "reload", "health"};
     scoped_buf text = {0};
     check_patterns(s, &text);
+    if (flags_int(f, "grace") < 0) {
+        buf_printf(&text,
+                   "%sthe setting 'grace' is negative, so the service gets no "
+                   "time to become healthy",
+                   text.size > 0 ? "; " : "");
+    }
     for (size_t i = 0; i < count_of(commands); i++) {
         const struct flag_setting *command = flags_setting(f, commands[i]);
         if (command->is_sequence && command->value[0] != '\0') {

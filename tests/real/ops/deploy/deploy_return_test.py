@@ -141,6 +141,7 @@ def agent_add_names_dropped_settings_and_useless_patterns(base):
         expect(said.endswith(": --check 'true' --keep 'a'\n") and said.count("cannot match") == 2, said)
         add("--interval=1m")
         expect(add().endswith(": --interval '1m'\n"), "a dropped interval is not named")
+        expect("'grace' is negative" in add("--grace=-5"), "a negative grace is not named")
 
 
 @test(limit=120)
