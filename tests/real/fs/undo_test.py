@@ -103,8 +103,8 @@ def a_path_that_is_taken_as_a_key_causes_a_warning_with_the_right_key(base):
             subprocess.run(["mount", "--bind", part.root + "/sub", base + "/bound"], check=True)
             part.process.send_signal(signal.SIGSTOP)
             try:
-                expect("'/f' unless the mount has a prefix" in run(server, "put", part.root + "/f", "3", status=128).stderr,
-                       "if it hangs")
+                expect("'/f' unless the mount has a prefix" in run(server, "put", part.root + "/f", "3").stderr,
+                       "a mount that hangs may have its own path as its prefix")
                 expect("key is '/sub/f' unless" in run(server, "get", base + "/bound/f").stderr, "through a bind mount")
                 both = subprocess.run([rig.keelfs(), "etcdctl", "--endpoints", server.endpoint, "put", part.root + "/f", "4"],
                                       stdout=subprocess.PIPE, stderr=subprocess.STDOUT, env={**os.environ, **rig.SANITIZERS})
