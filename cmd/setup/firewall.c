@@ -71,6 +71,7 @@ static void name_outgoing(struct firewall *f, const struct member_ports *m,
     const bool has_started = m->of[PORT_CLIENT].address[0] != '\0';
     f->running += is_running;
     f->tested += has_started;
+    f->unpublished += is_running && !has_started;
     f->usable += has_started && m->of[needed].failure[0] == '\0';
     if (has_started && !is_running &&
         name_unusable(f, m->of[PORT_JOIN].address, members)) {
@@ -121,7 +122,7 @@ void firewall_check_outgoing(struct firewall *f)
     }
     ports_probe(all, count);
     f->needed[0] = f->unusable.text[0] = '\0';
-    f->running = f->usable = f->tested = 0;
+    f->running = f->usable = f->tested = f->unpublished = 0;
     for (size_t i = 0; i < count; i++) {
         name_outgoing(f, &all[i], buf_text(&others));
     }
@@ -146,8 +147,9 @@ void firewall_fail_if_blocked(struct firewall *f)
 
 static bool is_unmountable(const struct firewall *f)
 {
-    const bool may_wait = f->provision->machine.is_mount && f->running == 0 &&
-                          f->unusable.text[0] == '\0';
+    const bool is_down = f->running == 0 && f->unusable.text[0] == '\0';
+    const bool may_wait =
+        f->provision->machine.is_mount && (is_down || f->unpublished > 0);
     return !f->provision->is_member && f->tested > 0 && f->usable == 0 &&
            !may_wait;
 }

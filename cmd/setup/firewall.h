@@ -18,6 +18,9 @@ struct firewall {
     /* The members that have an open port, that have `needed`'s kind of port
      * open, and whose client port could be tested. */
     size_t running, usable, tested;
+    /* The running members that have yet to publish their client URL, as after a
+     * move. That needs a quorum. */
+    size_t unpublished;
 };
 
 void firewall_init(struct firewall *f, const struct provision *i,
@@ -29,7 +32,7 @@ void firewall_check_outgoing(struct firewall *f);
  * ready. */
 void firewall_fail_if_blocked(struct firewall *f);
 /* Ends the process if this mount-only machine reaches no client port. One that
- * has joined earlier may wait for a cluster that is down. */
+ * has joined earlier may wait for a cluster that is down or moving. */
 void firewall_fail_if_unmountable(struct firewall *f);
 /* Asks the contact to test this member's ports. Unless the server is known to
  * listen, a closed port counts only beside an open one. */

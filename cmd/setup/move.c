@@ -371,9 +371,10 @@ static void move_mount(const struct machine *m, const char *contact)
     firewall_init(&f, &mount, contact);
     firewall_check_outgoing(&f);
     firewall_fail_if_unmountable(&f);
+    (void)printf("This machine has the members' new addresses. The mount "
+                 "reconnects %s, without a restart.\n",
+                 f.usable > 0 ? "within seconds" : "once there is a quorum");
     firewall_fini(&f);
-    (void)puts("This machine has the members' new addresses. The mount "
-               "reconnects within seconds, without a restart.");
 }
 
 int ctl_move(const struct args *a)

@@ -85,9 +85,10 @@ def reads(m, name, text):
 
 @test(limit=120)
 def all_members_move_at_once_and_the_mount_follows(_):
-    n1, n2, web, n3 = machines("n1", "n2", "web", "n3")
+    n1, n2, web, early, n3 = machines("n1", "n2", "web", "early", "n3")
     cluster(n1, n2)
-    web.join(n1, n1.token("--mount-only"), "--mount-only")
+    for m in (web, early):
+        m.join(n1, n1.token("--mount-only"), "--mount-only")
     contains(web.run("move", status=128), "--member")
     contains(n1.run("move", "--address", "0.0.0.0", status=128), "is not valid")
     contains(n1.run("move", "--port", str(n2.port), status=1), "Address already in use")
@@ -96,13 +97,15 @@ def all_members_move_at_once_and_the_mount_follows(_):
     contains(move(n1, "127.0.0.2"), "keelfs move --member " + n1.address)
     n1.launch()
     tap.wait_until(lambda: "waiting for a leader" in n1.log().split("stopped")[-1], 60, "n1's start", pause=0.1)
+    contains(early.run("move", "--member", n1.address), "once there is a quorum")
     contains(n2.run("move", "--member", n3.address, status=1), "no member of this cluster responds")
     move(n2, "127.0.0.3", "--member", n1.address, port=joined.three_ports())
     n2.start()
     expect_recorded(n1, n2)
     n2.write("cluster/a", "1")
     web.run("move", "--member", n2.address)
-    tap.wait_until(lambda: reads(web, "a", "1"), 60, "the mount reaching the cluster", pause=0.1)
+    for m in (web, early):
+        tap.wait_until(lambda: reads(m, "a", "1"), 60, m.name + " reaching the cluster", pause=0.1)
     contains(n2.attempt("token", "create").stderr, "keelfs join " + n2.address)
 
 
