@@ -117,8 +117,9 @@ void address_check_listener(struct overview *o, const char *advertised_urls,
 }
 
 bool address_explains_link(struct overview *o, const struct machine_row *m,
-                           const char *names)
+                           const char *names, bool is_still_open)
 {
+    const char *urgency = is_still_open ? "before you restart a member, " : "";
     scoped_buf others = {0};
     struct peer_address advertised;
     struct fault unused;
@@ -138,25 +139,28 @@ bool address_explains_link(struct overview *o, const struct machine_row *m,
     if (listens_elsewhere && m->is_self && interfaces_have(advertised.host)) {
         add_wrong_listener(o, advertised.host, own.host);
     } else if (listens_elsewhere) {
-        warning(o, "link_blocked",
-                "%s cannot connect to %s at %s; it listens on %s\nforward that "
-                "TCP port there and allow it, or if the address is wrong, on "
-                "%s: keelfs move --address ADDRESS",
-                names, m->name, m->peer_address, own.host, m->name);
+        warning(
+            o, "link_blocked",
+            "%s cannot connect to %s at %s; it listens on %s\n%sforward that "
+            "TCP port there and allow it, or if the address is wrong, on "
+            "%s: keelfs move --address ADDRESS",
+            names, m->name, m->peer_address, own.host, urgency, m->name);
     } else if (ip_is_private(advertised.host) &&
                address_has_public(list_addresses(o, names, &others))) {
         warning(o, "address_unusable",
                 "%s cannot connect to %s, which advertises the private address "
-                "%s\nif it is behind NAT, on %s: keelfs move --address "
+                "%s\n%sif it is behind NAT, on %s: keelfs move --address "
                 "PUBLIC-ADDRESS; otherwise allow TCP connections to %s",
-                names, m->name, advertised.host, m->name, m->peer_address);
+                names, m->name, advertised.host, urgency, m->name,
+                m->peer_address);
     } else if (has_name) {
-        warning(o, "link_blocked",
-                "%s cannot connect to %s at %s\non %s, check that %s resolves "
-                "to the address that %s has now; if it does, allow TCP "
-                "connections to that port",
-                names, m->name, m->peer_address, names, advertised.host,
-                m->name);
+        warning(
+            o, "link_blocked",
+            "%s cannot connect to %s at %s\n%son %s, check that %s resolves "
+            "to the address that %s has now; if it does, allow TCP "
+            "connections to that port, and check the link's MTU",
+            names, m->name, m->peer_address, urgency, names, advertised.host,
+            m->name);
     } else {
         return false;
     }

@@ -85,7 +85,7 @@ void incoming_finish(struct incoming *first, struct overview *o)
                 o, SEVERITY_NOTE, "link_unchecked",
                 "%s has not tested a new connection to this machine", name);
         } else if (i->port.failure[0] != '\0' &&
-                   !address_explains_link(o, i->self, name)) {
+                   !address_explains_link(o, i->self, name, true)) {
             overview_add_problem(
                 o, SEVERITY_WARNING, "link_blocked",
                 "%s cannot open a new connection to this machine at %s: "

@@ -148,6 +148,29 @@ def a_member_follows_its_name(base):
     expect("firewall" not in await_status(member, "n1.test resolves to 10.9.0.12"), "the firewall is blamed")
 
 
+@test(limit=240, needs=NEEDS, soak="restarts a member")
+def status_explains_a_name_that_is_stale_on_one_member(base):
+    switch = Switch()
+    n1, n2, n3 = members = [Host(base, "n%d" % n, switch, "10.9.0.%d/24" % n) for n in (1, 2, 3)]
+    hosts = "10.9.0.1 n1.test\n10.9.0.2 n2.test\n10.9.0.%d n3.test\n"
+    for m in members:
+        m.use_hosts(hosts % 3)
+        m.set_up(*(["init", "--tokens", "0"] if m is n1 else invitation(n1)), "--address", m.name + ".test", "--mount=")
+        m.launch()
+        tap.wait_until(lambda: not os.path.exists(m.pki + "/joining"), 60, m.name + " being ready", pause=0.2)
+    await_status(n3, "^OK")
+    n2.use_hosts(hosts % 33)
+    advice = "on n2, check that n3.test resolves"
+    says(await_status(n3, "n2 cannot connect to n3"), "before you restart a member, " + advice)
+    n2.stop()
+    n2.launch()
+    status = await_status(n1, "n2 cannot connect to n3")
+    says(status, advice, "MTU")
+    expect("firewall" not in status, "the firewall is blamed:\n" + status)
+    n2.use_hosts(hosts % 3)
+    await_status(n1, "^OK")
+
+
 def named_member(base, hosts, settings):
     """Starts a member that was set up while its name had the address 10.9.0.1."""
     m = Host(base, "n1", Switch(), "10.9.0.1/24", "10.8.0.1/24")
