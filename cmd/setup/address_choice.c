@@ -47,6 +47,7 @@ static void read_flag(const struct args *a, const char *flag,
     const bool is_meant_as_ip =
         strchr(ret, ':') != NULL || ret[strspn(ret, "0123456789.")] == '\0';
     const bool is_host = pki_is_host(ret) && strspn(ret, "0.:") < strlen(ret) &&
+                         !ip_is_for_many(ret) &&
                          (!is_meant_as_ip || subnet_parse(ret, &unused));
     if (size > 0 && !is_host && !address_is_selector(ret)) {
         ctl_fail(CTL_BAD_ARGS,
@@ -59,7 +60,7 @@ static void read_flag(const struct args *a, const char *flag,
 
 struct member_address address_read_flags(const struct args *a)
 {
-    struct member_address ret;
+    struct member_address ret = {.is_forwarded = false};
     read_flag(a, "address", ret.host);
     read_flag(a, "listen", ret.listen);
     return ret;
@@ -84,6 +85,7 @@ bool address_read_settings(const struct buf *settings,
         peer_address_is_numeric(&urls.list[0], &at) &&
         !peer_address_is_any(&at);
     set_host(ret->listen, has_own ? urls.list[0].host : ret->host);
+    ret->is_forwarded = address_is_translated(ret);
     return true;
 }
 
@@ -282,30 +284,40 @@ static bool resolve(const char *host, int64_t port,
     return lookup_now(&address, LOOKUP_MS, ret, reterr) == ST_OK;
 }
 
-/* Returns the family of the host's address if this machine lacks it, or 0. */
-static int find_foreign(const char *host)
+static void fail_as_foreign(const char *host, const char *ip)
+{
+    ctl_fail(CTL_ERROR,
+             "cannot listen on %s: this machine does not have the address %s; "
+             "give one of its addresses, or add --listen if that one is "
+             "forwarded here",
+             host, ip);
+}
+
+/* Fills in `listen`. NAT is assumed only in its usual form, a public address in
+ * front of a private one. Any other address that this machine lacks is more
+ * likely a typo, or has not been configured yet. */
+static void choose_listener(struct member_address *a, const char *source)
 {
     union peer_socket_address at;
     struct fault why;
     char ip[NI_MAXHOST];
-    if (!resolve(host, 0, &at, &why)) {
+    if (!resolve(a->host, 0, &at, &why)) {
         ctl_fail(CTL_ERROR,
                  "--address is neither an interface nor a known host name: %s",
                  why.text);
     }
     lookup_write_ip(&at, ip);
     if (!peer_address_is_missing(&at)) {
-        return 0;
+        set_host(a->listen, a->host);
+        return;
     }
-    /* NAT is between networks, so this is a mistake. */
-    if (interfaces_adjoin(ip)) {
-        ctl_fail(CTL_ERROR,
-                 "cannot listen on %s: %s is in this machine's network, but is "
-                 "not one of its addresses; give an address that this machine "
-                 "has, or add --listen if that one is forwarded here",
-                 host, ip);
+    if (!a->is_forwarded && (ip_is_private(ip) || interfaces_adjoin(ip))) {
+        fail_as_foreign(a->host, ip);
     }
-    return at.any.sa_family;
+    choose_own("listen", a->listen, source, at.any.sa_family);
+    if (!a->is_forwarded && !ip_is_private(a->listen)) {
+        fail_as_foreign(a->host, ip);
+    }
 }
 
 void address_choose(struct member_address *a, const char *source)
@@ -318,11 +330,8 @@ void address_choose(struct member_address *a, const char *source)
     } else if (a->host[0] == '\0' || address_is_selector(a->host)) {
         choose_own("address", a->host, source, AF_INET);
     }
-    const int foreign_family = a->listen[0] == '\0' ? find_foreign(a->host) : 0;
-    if (foreign_family != 0) {
-        choose_own("listen", a->listen, source, foreign_family);
-    } else if (a->listen[0] == '\0') {
-        set_host(a->listen, a->host);
+    if (a->listen[0] == '\0') {
+        choose_listener(a, source);
     }
 }
 

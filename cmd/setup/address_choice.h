@@ -22,9 +22,10 @@
 struct member_address {
     char host[NI_MAXHOST];   /* advertised; "" until it is chosen */
     char listen[NI_MAXHOST]; /* differs from `host` behind NAT */
+    bool is_forwarded; /* the member's settings have `host` in front of NAT */
 };
 
-/* Reads and checks the flags. It does not look at the machine. */
+/* Reads the flags, and checks their form. */
 struct member_address address_read_flags(const struct args *a);
 /* Reads the addresses and the client port from a member's settings. Returns
  * false if they have no valid address. */

@@ -282,6 +282,7 @@ static struct member_address choose_address(const struct member_address *old,
     if (to.host[0] == '\0' &&
         (address_is_translated(old) || (is_named && to.listen[0] != '\0'))) {
         memcpy(to.host, old->host, sizeof to.host);
+        to.is_forwarded = old->is_forwarded;
     }
     /* A member that gets a public address stays on its interface. */
     const bool stays = to.listen[0] == '\0' && !address_is_selector(to.host) &&

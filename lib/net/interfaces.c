@@ -188,3 +188,28 @@ bool interfaces_adjoin(const char *address)
 {
     return any_has(address, true);
 }
+
+static bool is_broadcast_of(const struct subnet *s, const char *address)
+{
+    struct subnet last = *s;
+    for (int bit = s->prefix_bits; bit < 32; bit++) {
+        last.bytes[bit / 8] |= (uint8_t)(0x80 >> bit % 8);
+    }
+    last.prefix_bits = 32;
+    /* In a subnet of one or two addresses, all are for hosts (RFC 3021). */
+    return s->family == AF_INET && s->prefix_bits < 31 &&
+           subnet_has(&last, address);
+}
+
+bool ip_is_for_many(const char *address)
+{
+    struct interface_address *all;
+    bool is_broadcast = is_in(address, "255.255.255.255");
+    const size_t count = interfaces_list(&all);
+    for (size_t i = 0; i < count; i++) {
+        is_broadcast |= is_broadcast_of(&all[i].subnet, address);
+    }
+    free(all);
+    return (is_broadcast && !interfaces_have(address)) ||
+           is_in(address, "224.0.0.0/4") || is_in(address, "ff00::/8");
+}

@@ -41,5 +41,8 @@ size_t interfaces_list(struct interface_address **ret);
 bool interfaces_have(const char *address);
 /* Whether this IP address is in the subnet of an interface. */
 bool interfaces_adjoin(const char *address);
+/* Whether this is a multicast address, or a broadcast address here. A socket
+ * can listen on one, but no connection arrives. */
+bool ip_is_for_many(const char *address);
 
 #endif

@@ -85,10 +85,25 @@ def init_takes_a_permanent_address_or_the_named_one(base):
                           (["--address", "203.0.113.1"], ("203.0.113.1", "10.9.0.1")),
                           (["--address", "203.0.113.1", "--listen", "eth1"], ("203.0.113.1", "192.168.56.11"))):
         expect_equal(chosen(m, *flags)[:2], wanted, " ".join(flags))
-    says(m.set_up("init", "--address", "10.9.0.77", status=1), "not one of its addresses")
     for value, text in (("192.168.128.0/17", "matches no"), ("10.0.0.0/33", "is not valid"),
-                        ("10.9.0.1:2379", "is not valid"), ("10.9.1", "is not valid"), ("10.9.0.010", "is not valid")):
+                        ("10.9.0.1:2379", "is not valid"), ("10.9.1", "is not valid"), ("10.9.0.010", "is not valid"),
+                        ("10.9.0.255", "is not valid"), ("255.255.255.255", "is not valid"),
+                        ("224.0.0.1", "is not valid"), ("ff02::1", "is not valid")):
         says(m.set_up("init", "--address", value, status=128), text)
+
+
+@test(limit=90, needs=NEEDS)
+def a_mistyped_address_is_not_taken_for_nat(base):
+    m, rented = Host(base, "n1", Switch(), "10.9.0.1/24"), Host(base, "rented", Switch(), "203.0.113.5/32")
+    for machine, typo in ((m, "10.9.1.1"), (m, "10.9.0.77"), (rented, "203.0.113.50")):
+        says(machine.set_up("init", "--address", typo, status=1), "does not have the address " + typo, "--listen")
+    start(m, "init", "--address", "192.168.1.5", "--listen", "eth0", "--tokens", "0")
+    m.stop()
+    settings = m.read("etc/keelfs/member.env")
+    says(m.run("move", "--address", "10.9.1.1", status=1), "does not have the address 10.9.1.1")
+    expect_equal(m.read("etc/keelfs/member.env"), settings, "the settings after a refused move")
+    m.sh("ip address flush dev eth0; ip address add 10.9.0.11/24 dev eth0")
+    says(m.run("move"), "address is 192.168.1.5,", "listens on 10.9.0.11")
 
 
 @test(needs=NEEDS)
