@@ -149,7 +149,7 @@ def a_list_of_patterns_keeps_the_same_files_in_every_form(base):
     names = ["local.conf", "a.key", "my file", "file", "app.conf"]
     forms = {"local.conf, *.key": names[:2], "local.conf *.key": names[:2], "[local.conf, '*.key']": names[:2],
              "['local.conf,*.key']": names[:2], "'[k,l]ocal.conf'": names[:1], "[my file]": ["my file"], "'*,v'": [],
-             "local.conf,\u00a0*.key": names[:2]}
+             "local.conf,\u00a0*.key": names[:2], r"my\ file": ["my file"]}
     with Site(base) as s:
         for name in names:
             (s.source("one") / name).write_text("theirs")
