@@ -6,7 +6,7 @@ import os
 import pathlib
 import subprocess
 
-from harness import calls, certs, handover, joined, remote, rig, tap
+from harness import cached, calls, certs, handover, joined, remote, rig, tap
 from harness.calls import errno_of
 from harness.tap import expect, expect_equal, test
 
@@ -100,6 +100,21 @@ def an_entry_without_a_mode_is_private_until_a_chmod(base):
         for root in roots:
             tap.wait_until(lambda: may_read(root + "/app/new/key"), 30, "the opened prefix on " + root)
         expect_equal(s.run("closed"), "/file\nbare\n")
+
+
+@test(limit=120)
+def a_key_that_root_reads_often_stays_private(base):
+    """The kernel checks no search permission for a name that it has cached."""
+    with site_of(base) as s:
+        s.put("/app/key", "/open/key")
+        os.chmod(s.root + "/open", 0o755)
+
+        def is_cached():
+            os.stat(s.root + "/app/key")
+            return cached.requests_of(s.root, lambda: os.stat(s.root + "/open/key")) == 0
+        for _ in range(5):
+            tap.wait_until(is_cached, 60, "a cached name in the open directory")
+            expect(not may_read(s.root + "/app/key"), "the key is readable")
 
 
 @test(limit=60)
