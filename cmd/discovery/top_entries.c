@@ -5,10 +5,10 @@
 #include <string.h>
 
 #include "client/authentication.h"
-#include "cmd/ctl/message.h"
 #include "lib/kv/attr_record.h"
 #include "lib/kv/author.h"
 #include "lib/kv/prefix.h"
+#include "lib/kv/registry.h"
 
 #define PAGE_KEYS    1000
 #define ATTEMPTS_MAX 5
@@ -46,44 +46,75 @@ bool item_is_lock(const struct kv_item *item)
                        bytes_of(end));
 }
 
+/* --- registries --- */
+
+struct top_directory {
+    struct bytes key;
+    const struct kv_item *marker; /* NULL if there is none */
+    enum registry registry;
+    int64_t revision; /* of all these facts */
+    /* Set by read_keys(). */
+    bool has_other_keys; /* than registrations */
+    bool has_closed_keys;
+    bool has_old_registrations;
+};
+
+static enum status read_marker(struct service *c, struct arena *arena,
+                               struct top_directory *d, struct fault *reterr)
+{
+    const struct kv_range_spec spec = {.keys.key = d->key, .keys_only = true};
+    struct response r;
+    const enum status st = service_read(c, spec, arena, &r, reterr);
+    if (st == ST_OK) {
+        d->revision = r.revision;
+        d->marker = r.count > 0 ? &r.items[0] : NULL;
+        d->registry = r.count > 0 ? registry_of_item(d->marker) : REGISTRY_NONE;
+    }
+    return st;
+}
+
 /* A registration of 0.11.0 has no mode, so its author tells it from an
  * application's key. */
-static bool is_registration(const struct kv_item *item)
+static void note_key(struct top_directory *d, const struct kv_item *item)
 {
     const struct bytes program =
         kv_author_field(item->author, KV_AUTHOR_PROGRAM);
-    return item->lease != 0 && !item_is_lock(item) &&
-           (item_has_mode(item) || bytes_equal(program, bytes_of("keelfs")));
+    const bool has_mode = item_has_mode(item);
+    const bool is_marker = item->key.data[item->key.size - 1] == '/';
+    const bool is_registration =
+        item->lease != 0 && !item_is_lock(item) &&
+        (has_mode || bytes_equal(program, bytes_of("keelfs")));
+    d->has_other_keys |= !is_registration;
+    d->has_old_registrations |= is_registration && !has_mode;
+    d->has_closed_keys |=
+        !has_mode && !is_marker && !registry_shows(d->registry, item->lease);
 }
 
-/* Returns ST_EXISTS if one of the keys is no registration. They are all as
- * recent as *ret_revision. */
-static enum status check_keys(struct service *c, struct kv_keys keys,
-                              int64_t *ret_revision, struct fault *reterr)
+/* Outside a registry, it stops at a key that is no registration. */
+static enum status read_keys(struct service *c, struct top_directory *d,
+                             struct fault *reterr)
 {
     scoped_buf from = {0};
-    buf_append(&from, keys.key);
-    *ret_revision = 0;
+    buf_append(&from, d->key);
     for (bool more = true; more;) {
         scoped_arena arena = {0};
-        const struct kv_range_spec spec = {.keys = {buf_bytes(&from), keys.end},
-                                           .revision = *ret_revision,
-                                           .limit = PAGE_KEYS,
-                                           .count_bounded = true,
-                                           .keys_only = true,
-                                           .authors = true};
+        const struct kv_range_spec spec = {
+            .keys = {buf_bytes(&from), prefix_end(&arena, d->key)},
+            .revision = d->revision,
+            .limit = PAGE_KEYS,
+            .count_bounded = true,
+            .keys_only = true,
+            .authors = true};
         struct response r;
         const enum status st = service_read(c, spec, &arena, &r, reterr);
         if (st != ST_OK) {
             return st;
         }
-        *ret_revision = *ret_revision != 0 ? *ret_revision : r.revision;
         for (size_t i = 0; i < r.count; i++) {
-            if (!is_registration(&r.items[i])) {
-                return ST_EXISTS;
-            }
+            note_key(d, &r.items[i]);
         }
-        more = r.more && r.count > 0;
+        more = r.more && r.count > 0 &&
+               (d->registry != REGISTRY_NONE || !d->has_other_keys);
         if (more) {
             buf_clear(&from);
             buf_append(&from, r.items[r.count - 1].key);
@@ -93,48 +124,74 @@ static enum status check_keys(struct service *c, struct kv_keys keys,
     return ST_OK;
 }
 
+/* Appends the marker's attributes, with this kind of registry. */
+static void write_attrs(const struct top_directory *d, enum registry registry,
+                        struct buf *to)
+{
+    struct fs_record record = {0};
+    scoped_buf change = {0}, xattrs = {0};
+    if (d->marker != NULL) {
+        (void)fs_record_read(d->marker->attrs, &record);
+    }
+    fs_xattrs_add(&(struct fs_xattr){.name = bytes_of(REGISTRY_NAME),
+                                     .value = registry_value(registry)},
+                  &change);
+    fs_xattrs_change(record.xattrs, buf_bytes(&change), &xattrs);
+    record.xattrs = buf_bytes(&xattrs);
+    fs_record_write(&record, to);
+}
+
 /* Returns ST_BUSY if a key was written meanwhile. */
-static enum status try_to_open(struct service *c, struct bytes directory,
-                               struct fault *reterr)
+static enum status write_marker(struct service *c,
+                                const struct top_directory *d,
+                                enum registry registry, struct fault *reterr)
 {
     scoped_arena arena = {0};
     scoped_buf attrs = {0};
-    const struct kv_range_spec marker = {.keys.key = directory,
-                                         .keys_only = true};
-    struct response r;
-    enum status st = service_read(c, marker, &arena, &r, reterr);
-    if (st != ST_OK) {
-        return st;
-    }
-    if (r.count > 0) {
-        return item_has_mode(&r.items[0]) ? ST_OK : ST_EXISTS;
-    }
-    struct kv_compare unchanged = {
-        .keys = {directory, prefix_end(&arena, directory)},
+    write_attrs(d, registry, &attrs);
+    const struct kv_compare unchanged = {
+        .keys = {d->key, prefix_end(&arena, d->key)},
         .target = KV_COMPARE_MOD,
-        .result = KV_COMPARE_LESS};
-    st = check_keys(c, unchanged.keys, &unchanged.number, reterr);
-    if (st != ST_OK) {
-        return st;
-    }
-    unchanged.number++;
-    fs_record_write(&(struct fs_record){.given = FS_GIVEN_MODE, .mode = 0755},
-                    &attrs);
+        .result = KV_COMPARE_LESS,
+        .number = d->revision + 1};
     const struct kv_op put = {.type = KV_OP_PUT,
-                              .put = {.key = directory,
+                              .put = {.key = d->key,
+                                      .ignore_value = d->marker != NULL,
                                       .set_attrs = true,
                                       .attrs = buf_bytes(&attrs)}};
     const struct kv_txn_spec spec = {.compares = &unchanged,
                                      .compares_count = 1,
                                      .success = &put,
                                      .success_count = 1};
-    st = service_write(c, spec, &arena, &r, reterr);
-    if (st == ST_OK && r.succeeded) {
-        ctl_note("all users of a mount can now read the keys below %.*s, so "
-                 "keep secrets elsewhere",
-                 (int)directory.size, (const char *)directory.data);
-    }
+    struct response r;
+    const enum status st = service_write(c, spec, &arena, &r, reterr);
     return st == ST_OK && !r.succeeded ? ST_BUSY : st;
+}
+
+static enum status try_to_open(struct service *c, struct bytes directory,
+                               struct fault *reterr)
+{
+    scoped_arena arena = {0};
+    struct top_directory d = {.key = directory};
+    enum status st = read_marker(c, &arena, &d, reterr);
+    if (st != ST_OK || d.registry == REGISTRY_MODES ||
+        (d.marker != NULL && item_has_mode(d.marker))) {
+        return st;
+    }
+    st = read_keys(c, &d, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
+    const enum registry wanted =
+        d.has_old_registrations ? REGISTRY_LEASES : REGISTRY_MODES;
+    if (d.registry == REGISTRY_NONE) {
+        return d.has_other_keys ? ST_EXISTS
+                                : write_marker(c, &d, wanted, reterr);
+    }
+    if (wanted != d.registry) { /* if it fails, the next registration retries */
+        (void)!write_marker(c, &d, wanted, NULL);
+    }
+    return ST_OK;
 }
 
 enum status top_directory_open(struct service *c, struct bytes directory,
@@ -145,4 +202,20 @@ enum status top_directory_open(struct service *c, struct bytes directory,
         st = try_to_open(c, directory, reterr);
     }
     return st == ST_BUSY ? ST_EXISTS : st;
+}
+
+enum status top_directory_state(struct service *c, struct bytes directory,
+                                enum top_state *ret, struct fault *reterr)
+{
+    scoped_arena arena = {0};
+    struct top_directory d = {.key = directory};
+    enum status st = read_marker(c, &arena, &d, reterr);
+    if (d.registry == REGISTRY_NONE) {
+        *ret =
+            d.marker != NULL && item_has_mode(d.marker) ? TOP_OPEN : TOP_CLOSED;
+        return st;
+    }
+    st = read_keys(c, &d, reterr);
+    *ret = d.has_closed_keys ? TOP_PARTLY_CLOSED : TOP_OPEN;
+    return st;
 }

@@ -14,9 +14,18 @@ bool item_is_lock(const struct kv_item *item);
 /* Returns the directory of the store's root that holds the key, with its slash.
  * It is empty if the key is itself an entry of the root. */
 struct bytes top_directory_of(struct bytes key);
-/* Gives such a directory the mode 0755 if it has no marker, and holds nothing
- * but registrations. Returns ST_EXISTS if it stays without a mode. */
+/* Makes such a directory a registry (lib/kv/registry.h) if it holds nothing but
+ * registrations. Returns ST_EXISTS if it stays closed. */
 enum status top_directory_open(struct service *c, struct bytes directory,
                                struct fault *reterr) MUST_USE;
+
+enum top_state {
+    TOP_OPEN,
+    TOP_PARTLY_CLOSED, /* a registry with keys that it does not show */
+    TOP_CLOSED
+};
+enum status top_directory_state(struct service *c, struct bytes directory,
+                                enum top_state *ret,
+                                struct fault *reterr) MUST_USE;
 
 #endif

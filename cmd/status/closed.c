@@ -132,7 +132,8 @@ static enum status is_own_entry(struct survey *s, const struct kv_item *item,
 
 /* --- listing --- */
 
-static void add_entry(struct survey *s, const struct kv_item *item)
+static void add_entry(struct survey *s, const struct kv_item *item,
+                      enum top_state state)
 {
     const struct bytes prefix = s->options.prefix;
     if (s->mount == NULL) {
@@ -146,7 +147,8 @@ static void add_entry(struct survey *s, const struct kv_item *item)
         buf_puts(&s->text, "\n");
         return;
     }
-    if (item->group && prefix.size == 1 && s->knows_standbys &&
+    if (item->group && state == TOP_CLOSED && prefix.size == 1 &&
+        s->knows_standbys &&
         top_directory_open(&s->service, item->key, NULL) == ST_OK) {
         return;
     }
@@ -161,18 +163,6 @@ static void add_entry(struct survey *s, const struct kv_item *item)
     buf_printf(&s->text, "  chmod %s ", item->group ? "755" : "644");
     quote_put(&s->text, buf_bytes(&word), QUOTE_LINE);
     buf_puts(&s->text, "\n");
-}
-
-/* A client finds groups by skipping keys, so their markers are read anew. */
-static enum status has_mode(struct survey *s, struct bytes key, bool *ret,
-                            struct fault *reterr)
-{
-    scoped_arena arena = {0};
-    const struct kv_range_spec spec = {.keys.key = key, .keys_only = true};
-    struct response r;
-    const enum status st = service_read(&s->service, spec, &arena, &r, reterr);
-    *ret = st == ST_OK && r.count > 0 && item_has_mode(&r.items[0]);
-    return st;
 }
 
 /* Lists the entries in the range, whose names begin at offset `from`. */
@@ -194,17 +184,21 @@ static enum status list_range(struct survey *s, struct kv_keys keys,
         st = service_read(&s->service, spec, &arena, &r, reterr);
         for (size_t i = 0; st == ST_OK && i < r.count; i++) {
             const struct kv_item *item = &r.items[i];
-            bool is_open = item_has_mode(item) || item->key.size == from ||
-                           !fs_options_may_close(&s->options, item->group);
+            const bool is_open =
+                item_has_mode(item) || item->key.size == from ||
+                !fs_options_may_close(&s->options, item->group);
+            enum top_state state = is_open ? TOP_OPEN : TOP_CLOSED;
+            /* A client finds groups by skipping keys, without their markers. */
             if (!is_open && item->group) {
-                st = has_mode(s, item->key, &is_open, reterr);
+                st =
+                    top_directory_state(&s->service, item->key, &state, reterr);
             }
             bool is_own = false;
-            if (st == ST_OK && !is_open && s->mount != NULL) {
+            if (st == ST_OK && state != TOP_OPEN && s->mount != NULL) {
                 st = is_own_entry(s, item, &is_own, reterr);
             }
-            if (st == ST_OK && !is_open && !is_own) {
-                add_entry(s, item);
+            if (st == ST_OK && state != TOP_OPEN && !is_own) {
+                add_entry(s, item, state);
             }
         }
         more = st == ST_OK && r.more && r.count > 0;
@@ -225,11 +219,16 @@ static enum status list_entries(struct survey *s, struct fault *reterr)
     scoped_arena arena = {0};
     const struct bytes prefix = s->options.prefix;
     const struct kv_keys below = {prefix, prefix_end(&arena, prefix)};
-    bool has_opened_root;
-    enum status st = has_mode(s, prefix, &has_opened_root, reterr);
-    if (st != ST_OK || !top_entries_close(&s->service) ||
-        (has_opened_root && prefix.size > 1)) {
+    enum top_state root;
+    enum status st = top_directory_state(&s->service, prefix, &root, reterr);
+    if (st != ST_OK || !top_entries_close(&s->service)) {
         return st;
+    }
+    if (prefix.size > 1 && root != TOP_CLOSED) {
+        if (root == TOP_PARTLY_CLOSED) {
+            add_entry(s, &(struct kv_item){.key = prefix, .group = true}, root);
+        }
+        return ST_OK;
     }
     st = list_range(s, below, prefix.size, reterr);
     /* Keys without a leading slash are in %root. Reserved ones begin with NUL.

@@ -186,7 +186,8 @@ struct fs_node *fs_node_of(struct fs *fs, fuse_ino_t id);
 struct fs_node *fs_node_numbered(const struct fs *fs, fuse_ino_t id);
 /* The key's file, or the directory with that beginning; NULL when unknown.
  * The result may be a name entry (fs/core/links.h). */
-struct fs_node *fs_node_find(struct fs *fs, bool directory, struct bytes key);
+struct fs_node *fs_node_find(const struct fs *fs, bool directory,
+                             struct bytes key);
 /* Whether anything is known whose key begins like that. */
 bool fs_nodes_any_below(const struct fs *fs, struct bytes beginning);
 /* Whether files that were created here and not yet published are below. */

@@ -9,6 +9,7 @@
 #include "lib/base/quote.h"
 #include "lib/base/text.h"
 #include "lib/kv/auth.h"
+#include "lib/kv/registry.h"
 
 /* Limits what a user can add to the log and the status by walking the tree. */
 #define REFUSALS_MAX 16
@@ -65,32 +66,95 @@ static bool closes_entries(const struct fs *fs)
     return facts.enabled && !fs->plain && !has_opened_prefix(fs);
 }
 
-/* Whether it has no stored mode, and is in the mount's root or in %root. */
-static bool may_close(const struct fs *fs, const struct fs_node *n,
-                      struct bytes key)
+/* Returns the directory in the mount's root or in %root that is the key or
+ * holds it. The result is empty if there is none. */
+static struct bytes top_directory(const struct fs *fs, struct bytes key)
 {
-    if ((n->record.given & FS_GIVEN_MODE) != 0 ||
-        !fs_options_may_close(&fs->options, n->directory)) {
-        return false;
-    }
     const struct bytes prefix = buf_bytes(&fs->prefix);
-    const struct bytes name =
-        bytes_after(key, bytes_starts_with(key, prefix) ? prefix.size : 0);
+    const size_t from = bytes_starts_with(key, prefix) ? prefix.size : 0;
     const uint8_t *slash =
-        name.size > 0 ? memchr(name.data, '/', name.size) : NULL;
-    return n->directory ? slash != NULL && slash == &name.data[name.size - 1]
-                        : slash == NULL && key.size > 0;
+        key.size > from ? memchr(key.data + from, '/', key.size - from) : NULL;
+    return (struct bytes){key.data,
+                          slash != NULL ? (size_t)(slash - key.data) + 1 : 0};
+}
+
+/* Returns the kind of registry that the key is or lies in now. */
+static enum registry registry_at(const struct fs *fs, struct bytes key)
+{
+    if (fs->prefix.size > 1 && fs->root != NULL &&
+        registry_of(&fs->root->record) != REGISTRY_NONE) {
+        return registry_of(&fs->root->record);
+    }
+    const struct bytes top = top_directory(fs, key);
+    if (top.size == 0) {
+        return REGISTRY_NONE;
+    }
+    const struct fs_node *n = fs_node_find(fs, true, top);
+    struct kv_item item;
+    return n != NULL                     ? registry_of(&n->record)
+           : kv_peek(fs->kv, top, &item) ? registry_of_item(&item)
+                                         : REGISTRY_NONE;
+}
+
+static bool has_default_mode(const struct fs *fs, const struct fs_node *n)
+{
+    return (n->record.given & FS_GIVEN_MODE) == 0 &&
+           fs_options_may_close(&fs->options, n->directory);
+}
+
+/* Whether the key's place closes a node that has the default mode. */
+static bool place_closes(const struct fs *fs, const struct fs_node *n,
+                         struct bytes key, enum fs_tense tense)
+{
+    const struct bytes top = top_directory(fs, key);
+    if (n->directory) {
+        return top.size > 0 && top.size == key.size &&
+               (tense == FS_PAST || registry_at(fs, key) == REGISTRY_NONE);
+    }
+    const enum registry registry = registry_at(fs, key);
+    return registry != REGISTRY_NONE ? !registry_shows(registry, n->lease)
+                                     : top.size == 0 && key.size > 0;
 }
 
 bool fs_is_closed_at(const struct fs *fs, const struct fs_node *n,
-                     struct bytes key)
+                     struct bytes key, enum fs_tense tense)
 {
-    return may_close(fs, n, key) && closes_entries(fs);
+    return has_default_mode(fs, n) && closes_entries(fs) &&
+           place_closes(fs, n, key, tense);
 }
 
 bool fs_is_closed(const struct fs *fs, const struct fs_node *n)
 {
-    return n != NULL && fs_is_closed_at(fs, n, fs_node_key(n));
+    return n != NULL && fs_is_closed_at(fs, n, fs_node_key(n), FS_PRESENT);
+}
+
+bool fs_closed_bars_move(const struct fs *fs, const struct fs_node *n)
+{
+    return fs_is_closed(fs, n) ||
+           (n != NULL && n->directory && closes_entries(fs) &&
+            fs_options_may_close(&fs->options, false) &&
+            registry_at(fs, fs_node_key(n)) != REGISTRY_NONE);
+}
+
+/* --- the kernel's cached modes --- */
+
+void fs_closed_marker_changed(struct fs *fs, const struct kv_item *marker)
+{
+    struct fs_record record;
+    if (!fs_may_cache_attributes(fs) ||
+        !fs_record_read(marker->attrs, &record)) {
+        return;
+    }
+    record.given = 0; /* the mode that ends a registry changes its files too */
+    if (registry_of(&record) == REGISTRY_NONE) {
+        return;
+    }
+    for (struct fs_node *n = fs_node_first_below(fs, false, marker->key);
+         n != NULL; n = fs_node_next_below(n, marker->key)) {
+        if (has_default_mode(fs, n)) {
+            fs_node_invalidate(fs, n);
+        }
+    }
 }
 
 void fs_closed_follow(struct fs *fs)
@@ -107,7 +171,8 @@ void fs_closed_follow(struct fs *fs)
     for (struct omap_node *at = omap_first(&fs->nodes_by_key);
          at != NULL && (closes || may_show_closed); at = omap_next(at)) {
         const struct fs_node *n = container_of(at, struct fs_node, by_key);
-        if (may_close(fs, n, fs_node_key(n))) {
+        if (has_default_mode(fs, n) &&
+            place_closes(fs, n, fs_node_key(n), FS_PRESENT)) {
             fs_node_invalidate(fs, n);
         }
     }
@@ -174,7 +239,8 @@ static bool is_still_closed(const struct fs *fs, const struct refusal *r)
         return false;
     }
     fs_record_of_item(&item, &n.record);
-    return fs_is_closed_at(fs, &n, buf_bytes(&r->key));
+    n.lease = item.lease;
+    return fs_is_closed_at(fs, &n, buf_bytes(&r->key), FS_PRESENT);
 }
 
 /* An entry that has been opened or deleted makes room for another. */

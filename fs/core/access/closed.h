@@ -3,8 +3,8 @@
  * With authentication, roles keep local users from the keys of applications, so
  * a mount must not show those keys to all. An entry of the mount's root that
  * has no stored mode is therefore *closed*: only the mount's owner may use it.
- * That protects everything below it, so no other mode depends on a directory's.
- */
+ * That protects everything below it. In a registry (lib/kv/registry.h), the
+ * files without a stored mode are closed instead of the directory. */
 #ifndef FS_CORE_ACCESS_CLOSED_H
 #define FS_CORE_ACCESS_CLOSED_H
 
@@ -13,11 +13,18 @@
 void fs_closed_init(struct fs *fs);
 void fs_closed_free(struct fs *fs);
 
+/* A registry's past is closed as a whole, because an old file's mode would
+ * depend on a marker that may since have been moved or deleted. */
+enum fs_tense { FS_PRESENT, FS_PAST };
+
 /* `key` is the node's, which need not be in the table. */
 bool fs_is_closed_at(const struct fs *fs, const struct fs_node *n,
-                     struct bytes key);
+                     struct bytes key, enum fs_tense tense);
 /* `n` may be NULL. */
 bool fs_is_closed(const struct fs *fs, const struct fs_node *n);
+/* Whether a move to another directory could open `n`, or a file in it. `n` may
+ * be NULL. */
+bool fs_closed_bars_move(const struct fs *fs, const struct fs_node *n);
 
 /* Notes that a user was not allowed to read or search `n`, if it is closed. */
 void fs_closed_note_refusal(const struct fs *fs, const struct fs_node *n);
@@ -30,5 +37,7 @@ void fs_closed_describe(const struct fs *fs, struct buf *to);
 /* Invalidates the kernel's modes if entries have closed or opened although no
  * key of theirs has changed. Call it in each iteration of the event loop. */
 void fs_closed_follow(struct fs *fs);
+/* The same for the files of a registry, after its marker was written. */
+void fs_closed_marker_changed(struct fs *fs, const struct kv_item *marker);
 
 #endif

@@ -233,11 +233,58 @@ def registrations_are_readable_but_open_no_other_key(base):
         expect(may_read(s.mount("web", ",prefix=/services/web/") + "/n1"), "it is private on a mount of its directory")
         expect("/mixed/ also has other keys" in s.register("/mixed/n1"), "no warning")
         expect(not may_read(s.root + "/mixed/password"), "a registration has opened a password")
-        expect("can now read the keys below /new/" in s.register("/new/n1"), "it opens a directory in silence")
         for words in ("role add web", "role grant-permission web readwrite /own/web/ --prefix", "user add web:x",
                       "user grant-role web web"):
             s.run(*words.split())
         expect("cannot open /own/" in s.register("/own/web/n1", ("--user", "web:x")), "it stays closed in silence")
+
+
+@test(limit=120)
+def a_later_key_beside_registrations_stays_private(base):
+    with site_of(base) as s:
+        s.register("/services/web/n1")
+        expect_equal(s.run("closed"), "")
+        s.put("/services/password", "/services/web/password", "/services/db/password")
+        s.put("/services/web/token", flags=s.lease())
+        secrets = "/password", "/web/password", "/db/password", "/web/token"
+        past = "%s/.keelfs/at/%d/services" % (s.root, calls.revision(s.root))
+        roots = [root + "/services" for root in (s.root, s.mount("cached", ",consistency=serializable"),
+                                                 s.mount("noopen", ",noopen"))] + [s.mount("confined", ",prefix=/services/")]
+        for root in roots:
+            expect_equal([name for name in (*secrets, "/web/n1") if may_read(root + name)], ["/web/n1"], root)
+            expect_equal([mode(root + name) for name in ("", "/web", "/web/password")], [0o755, 0o755, 0o600], root)
+        cached.warm(s.root, s.root + "/services/web/n1")
+        expect_equal(([name for name in secrets if may_read(past + name)], mode(past + "/db/password")), ([], 0o600))
+        expect_equal((s.run("closed"), s.run("closed", "/services/")), ("/services/\n",) * 2)
+        os.mkdir(s.root + "/open")
+        for name in ("", "/db", "/password"):
+            expect_equal(errno_of(os.rename, s.root + "/services" + name, s.root + "/open/moved"), "EXDEV", name)
+        file = pathlib.Path(base + "/list")
+        for prefix in ("/", "/services/", "/services/web/"):
+            expect("left out" in s.run("render", prefix, "--to", str(file), "--each", "{key}", "--once"), "no warning")
+            expect_equal((mode(file), file.read_text()), (0o644, "/services/web/n1\n"), prefix)
+        os.chmod(s.root + "/services", 0o755)
+        for root in roots:
+            tap.wait_until(lambda: mode(root + "/db/password") == 0o644, 30, "the opened key on " + root)
+
+
+@test(limit=60)
+def leased_keys_are_readable_only_beside_registrations_without_a_mode(base):
+    """`put --lease` stores what `register` of the previous release does."""
+    with site_of(base) as s:
+        s.put("/services/web/old", flags=s.lease())
+        s.register("/services/web/n1")
+        s.put("/services/web/restarted", flags=s.lease())
+        s.put("/services/web/password")
+        root, file = s.mount("noopen", ",noopen") + "/services/web/", pathlib.Path(base + "/list")
+        s.run("render", "/services/web/", "--to", str(file), "--each", "{name}", "--once")
+        for names in ([name for name in sorted(os.listdir(root)) if may_read(root + name)], file.read_text().split()):
+            expect_equal(names, ["n1", "old", "restarted"])
+        s.run("del", "/services/web/old")
+        s.run("del", "/services/web/restarted")
+        s.register("/services/web/n2")
+        s.put("/services/web/token", flags=s.lease())
+        expect_equal([name for name in sorted(os.listdir(root)) if may_read(root + name)], ["n1", "n2"])
 
 
 @test(limit=90)
@@ -277,8 +324,10 @@ def an_upgrade_waits_while_entries_would_close(base):
             return s.run("closed", "--before-restart", status=status, env={"KEELFS_ROOT": base + "/machine",
                                                                            "PATH": os.environ["PATH"]}, **more)
         s.put("/services/web/n1", flags=s.lease())
-        expect("can now read the keys below /services/" in check(0), "it opens a directory in silence")
+        expect_equal(check(0), "")
         expect(may_read(s.root + "/services/web/n1"), "the registration is private")
+        s.put("/services/password")
+        expect("\n  chmod 755 %s/services/\n" % old.parent in check(1), "a key beside registrations is not listed")
         s.put("/app/key", "/file")
         expect("\n  chmod 755 {0}/app/\n  chmod 644 {0}/file\n".format(old.parent) in check(1), "the list")
         expect("cannot be listed" in check(1, login=("--user", "root:wrong")), "no reason")
