@@ -326,6 +326,16 @@ def without_the_accounts_a_call_fails_and_stores_no_number(base):
 
 
 @test(limit=60)
+def users_can_write_to_a_new_cluster_if_passwd_is_a_link(base):
+    with accounts.two_machines(base) as (one, _):
+        os.chmod(one.root, 0o777)
+        os.rename(one.etc.path + "/passwd", one.etc.path + "/saved")
+        os.symlink("saved", one.etc.path + "/passwd")
+        expect(shell(961, "mkdir {0}/d && echo text >{0}/d/file".format(one.root)), "the user cannot write")
+        expect_equal((owner(one.root + "/d/file")[0], read(one.root + "/d/file")), (961, b"text\n"))
+
+
+@test(limit=60)
 def a_stalled_passwd_delays_only_the_calls_that_store_a_name(base):
     with share(base) as (one, two):
         make(two.app + "/old", 962)
