@@ -4,6 +4,7 @@
 import contextlib
 import os
 import pathlib
+import re
 import subprocess
 
 from harness import cached, calls, certs, handover, joined, remote, rig, tap
@@ -227,12 +228,20 @@ def registrations_are_readable_but_open_no_other_key(base):
         s.put("/services/web/earlier", flags=s.lease())
         s.put("/mixed/password")
         for key in ("/services/web/n1", "/flat/n1", "/n1"):
-            expect("chmod" not in s.register(key), "a warning for " + key)
+            expect("setfattr" not in s.register(key), "a warning for " + key)
             expect(may_read(s.root + key), key + " is private")
         expect(may_read(s.root + "/services/web/earlier"), "an earlier registration is private")
         expect(may_read(s.mount("web", ",prefix=/services/web/") + "/n1"), "it is private on a mount of its directory")
-        expect("/mixed/ also has other keys" in s.register("/mixed/n1"), "no warning")
+        said = s.register("/mixed/n1")
+        expect("/mixed/ also has other keys" in said, "no warning")
         expect(not may_read(s.root + "/mixed/password"), "a registration has opened a password")
+        noopen = s.mount("noopen", ",noopen")
+        expect_equal(mode(noopen + "/mixed/password"), 0o644, "the mode that the kernel caches")
+        name, value = re.search(r"'setfattr -n (\S+) -v (\S+)'", said).groups()
+        os.setxattr(s.root + "/mixed", name, value.encode())
+        for root in (s.root, noopen):
+            tap.wait_until(lambda: may_read(root + "/mixed/n1"), 30, "the registration on " + root)
+            expect(not may_read(root + "/mixed/password"), "the advice has opened a password on " + root)
         for words in ("role add web", "role grant-permission web readwrite /own/web/ --prefix", "user add web:x",
                       "user grant-role web web"):
             s.run(*words.split())
