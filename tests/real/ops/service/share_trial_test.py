@@ -421,12 +421,14 @@ def a_daemon_behind_a_group_starts_on_the_current_files(_):
 
 
 @in_the_soak
-def a_reload_that_a_shutdown_cancels_condemns_no_change(_):
+def a_reload_that_a_shutdown_refuses_condemns_no_change(_):
     with cluster(1) as (m,):
         m.put("/etc/systemd/system/late.service", "[Unit]\nAfter=app.service keelfs.service\n[Service]\nType=oneshot\n"
-              "RemainAfterExit=yes\nExecStart=true\nExecStop=sh -c 'echo one >/cluster/etc/app/conf; sleep 6'\n")
+              "RemainAfterExit=yes\nExecStart=true\nExecStop=sh -c 'echo one >/cluster/etc/app/conf; sleep 6'\n"
+              "ExecStop=sh -c 'journalctl -u keelfs-share@app >/root/log'\n")
         m.say("systemctl start late")
         m.reboot()
+        m.say("grep 'is destructive' /root/log && ! grep 'held back' /root/log")
         m.runs("one")
         m.is_well()
 
