@@ -24,10 +24,10 @@ NEEDS = ("flock",)
 class Holder(Job):
     """A job under `flock`, which has begun."""
 
-    def __init__(self, base, lock, *flags, wrap=()):
+    def __init__(self, base, lock, *flags, inner=()):
         super().__init__("%s/job-%s" % (base, lock.replace("/", "-")[len(base):]))
         self.lock = lock
-        self.process = subprocess.Popen([*wrap, "flock", *flags, lock, *self.words], stdin=subprocess.DEVNULL)
+        self.process = subprocess.Popen(["flock", *flags, lock, *inner, *self.words], stdin=subprocess.DEVNULL)
         self.works()
 
     def finishes(self):
@@ -155,6 +155,32 @@ def a_holder_outlasts_a_lost_quorum_and_a_reload_and_its_parent_sees_no_stop(bas
         reloaded.thaw()
         for holder in holders:
             holder.finishes()
+
+
+@test(limit=120, needs=(*NEEDS, "strace"))
+def a_holder_that_is_traced_or_stopped_by_others_continues_unless_they_keep_it_stopped(base):
+    with contextlib.ExitStack() as stack:
+        site = Site(stack, base)
+        far, second = site.far("far"), site.far("second")
+        traced = site.hold(far, "traced", inner=("strace", "-f", "-o", "/dev/null"))
+        twice = site.hold(far, "twice", inner=("flock", second.app + "/other"))
+        continued, stopped = site.hold(far, "continued"), site.hold(far, "stopped")
+        for holder in (continued, stopped):
+            os.kill(holder.pid(), signal.SIGSTOP)
+            holder.becomes("paused")
+        site.cable.cut()
+        site.await_expiry()
+        tap.wait_until(lambda: far.output().count("paused process") == 4 and "paused process" in second.output(), 60, "the pause")
+        os.kill(continued.pid(), signal.SIGCONT)  # as `keelfs lock` does for a command that it has paused
+        ctl(site.server, "lease", "grant", "2")
+        site.await_expiry()
+        expect_equal(continued.state(), "paused")
+        site.cable.mend()
+        for holder in (traced, twice, continued):
+            holder.finishes()
+        expect_equal(stopped.state(), "paused")
+        os.kill(stopped.pid(), signal.SIGCONT)
+        stopped.finishes()
 
 
 @test(limit=120, needs=(*NEEDS, "ip"))
