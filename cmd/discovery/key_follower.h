@@ -14,9 +14,11 @@ struct follower {
     int64_t first_ns, last_ns;
     int64_t retry_ns;      /* no request is made before this time */
     struct fault reported; /* the last failure, until a success */
+    /* Before the first read, a caller may replace `on_events` with a function
+     * that makes a read due only for some events. */
+    struct kv_watch watch;
 
     /* The fields below are private to key_follower.c. */
-    struct kv_watch watch;
     bool is_watching;
     bool has_gap; /* the watch may follow a history that no longer exists */
     struct backoff backoff;

@@ -7,7 +7,7 @@ import shutil
 import signal
 import subprocess
 
-from harness import calls, remote, rig, tap
+from harness import calls, metrics, remote, rig, tap
 from harness.cable import Cable
 from harness.locks import Job, own_interface
 from harness.tap import expect, expect_equal, test
@@ -113,6 +113,27 @@ def a_daemon_outlasts_the_command_and_the_lock(base):
         site.run("lock", "--ttl=1h", "l", "--", "sh", "-c", 'setsid "$@" >/dev/null 2>&1 &', "sh", *site.job.words)
         expect_equal(site.run("get", "--prefix", "l/"), "", "the lock's keys")
         site.job.works()
+
+
+@test(limit=120)
+def a_handover_wakes_only_the_next_in_the_queue(base):
+    def reads():
+        return metrics.value(site.server.endpoint, "etcd_mvcc_range_total")
+
+    with site_of(base) as site:
+        site.hold("--ttl=1h")
+        waiters = []
+        for number in range(20):
+            waiters.append(subprocess.Popen([rig.keelfs(), "--endpoints", site.server.endpoint, "lock", "--ttl=1h", "l", "--",
+                                             "sh", "-c", "echo %d >>%s/order; sleep 0.05" % (number, base)]))
+            tap.wait_until(lambda: len(site.run("get", "--prefix", "--keys-only", "l/").split()) == number + 2, 60, "the queue")
+        waiters[5].terminate()  # its successor must then wait for the one before it
+        expect_equal(waiters.pop(5).wait(), 1)
+        before = reads()
+        site.job.end()
+        expect_equal([waiter.wait() for waiter in waiters], [0] * 19)
+        expect_equal(list(map(int, calls.read(base + "/order").split())), [n for n in range(20) if n != 5], "the order")
+        expect(reads() - before < 5 * 20, "20 handovers took %d reads" % (reads() - before))
 
 
 @test(limit=120)
