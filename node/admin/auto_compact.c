@@ -3,6 +3,7 @@
 #include "lib/base/log.h"
 #include "lib/base/must.h"
 #include "node/admin/upkeep.h"
+#include "store/mvcc/gaps.h"
 
 static void done(struct kv_call *call)
 {
@@ -29,8 +30,14 @@ void upkeep_auto_compact(struct upkeep *u, int64_t now_ns)
     }
     struct kv_header header;
     replica_header_of(n->replica, &header);
-    const int64_t revision = compactor_tick(
-        &u->compactor, now_ns, header.revision, replica_leads(n->replica));
+    int64_t revision = compactor_tick(&u->compactor, now_ns, header.revision,
+                                      replica_leads(n->replica));
+    if (revision > 0 && u->compactor.options.revisions > 0) {
+        /* Revisions that a restore or a recovery has skipped do not count. */
+        revision =
+            store_earlier_revision(n->store, u->compactor.options.revisions);
+        revision = revision > store_compact_revision(n->store) ? revision : 0;
+    }
     if (revision > 0) {
         u->auto_compact_out = true;
         u->auto_compact =

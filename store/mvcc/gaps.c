@@ -138,3 +138,10 @@ int64_t store_later_revision(const struct store *s, int64_t revision,
     }
     return later;
 }
+
+int64_t store_earlier_revision(const struct store *s, int64_t count)
+{
+    const int64_t oldest = store_compact_revision(s);
+    return store_later_revision(s, oldest,
+                                store_revisions_after(s, oldest) - count);
+}

@@ -28,5 +28,8 @@ bool store_find_gap(const struct store *s, int64_t revision,
 int64_t store_revisions_after(const struct store *s, int64_t revision);
 int64_t store_later_revision(const struct store *s, int64_t revision,
                              int64_t count);
+/* Returns the revision that `count` others follow, or one that is no later than
+ * the compact revision if the history has fewer. */
+int64_t store_earlier_revision(const struct store *s, int64_t count);
 
 #endif

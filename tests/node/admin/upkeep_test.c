@@ -3,7 +3,10 @@
 
 #include "tests/node/host.h"
 
+#include "lib/base/file.h"
 #include "lib/base/must.h"
+#include "node/admin/upkeep.h"
+#include "node/snapshot/restore.h"
 
 static enum status hash(struct host *h, int64_t revision,
                         struct admin_hash *call)
@@ -219,4 +222,40 @@ TEST(upkeep, defragmentations_wait_for_each_other_and_can_end_early)
     EXPECT_INT(host_put(&h, "a", bytes_of("2")), ST_OK);
     host_stop(&h);
     EXPECT(three.call.status == ST_STOPPED || three.call.status == ST_OK);
+}
+
+/* Lets the time for an automatic compaction come, and returns the compact
+ * revision afterwards. */
+static int64_t compact_in(struct host *h, int64_t hours)
+{
+    struct upkeep *u = container_of(h->admin, struct upkeep, admin);
+    upkeep_auto_compact(u, loop_now_ns() + hours * INT64_C(3600000000000));
+    while (u->auto_compact_out) {
+        EXPECT_INT(host_delete(h, "none"), ST_OK);
+    }
+    return store_compact_revision(h->node->store);
+}
+
+TEST(upkeep, skipped_revisions_do_not_count_as_retained)
+{
+    struct host h = {.options.auto_compaction.revisions = 3};
+    char store[PATH_MAX];
+    struct fault fault;
+    int64_t raised;
+    host_start(&h);
+    for (int revision = 2; revision <= 6; revision++) {
+        EXPECT_INT(host_put(&h, "a", bytes_of("1")), ST_OK);
+    }
+    host_stop(&h);
+    EXPECT_INT(restore_skip_revisions(path_join(h.directory, "store", store),
+                                      &raised, &fault),
+               ST_OK);
+    host_start(&h);
+    EXPECT_INT(host_put(&h, "a", bytes_of("2")), ST_OK);
+    EXPECT_INT(compact_in(&h, 1), 4);
+    for (int i = 0; i < 3; i++) {
+        EXPECT_INT(host_put(&h, "a", bytes_of("3")), ST_OK);
+    }
+    EXPECT_INT(compact_in(&h, 2), raised + 1);
+    host_stop(&h);
 }
