@@ -297,9 +297,14 @@ def the_history_is_saved_before_a_busy_file_displaces_it(base):
         expect_equal(value_in(base, history, good), b"good")
 
         m.stop()
-        os.utime(history, (0, os.stat(history).st_mtime - 8 * 86400))
+        expired = [history, history + ".part", folder + "/history-00000000000000ab.snapshot"]
+        renamed, recent = history + ".keep", folder + "/history-00000000000000cd.snapshot"
+        for path in (*expired, renamed, recent):
+            calls.put(path, b"history")
+            os.utime(path, (0, os.stat(path).st_mtime - (6 if path == recent else 8) * 86400))
         m.start()
-        tap.wait_until(lambda: not os.path.exists(history), 30, "the removal of an old history")
+        tap.wait_until(lambda: not any(map(os.path.exists, expired)), 30, "the removal of the old histories")
+        expect(os.path.exists(renamed) and os.path.exists(recent), "too much was removed")
 
 
 @test(limit=120)
