@@ -147,6 +147,16 @@ static bool read_all(struct stream *s, struct history *h, int64_t now,
     return true;
 }
 
+/* A watch from a revision that a restore has skipped ends as compacted, but a
+ * read of it succeeds. */
+static bool is_readable(ProtobufCBinaryData key, int64_t revision)
+{
+    const char *why;
+    return revision > 0 &&
+           RPC_TRY(&why, range, .key = key, .revision = revision,
+                   .count_only = true) != NULL;
+}
+
 void history_read(ProtobufCBinaryData key, ProtobufCBinaryData end, int64_t now,
                   struct history *h)
 {
@@ -177,5 +187,7 @@ void history_read(ProtobufCBinaryData key, ProtobufCBinaryData end, int64_t now,
         stream_end(&s);
         from = h->from;
     } while (h->from != 0 && h->count == 0 && create.start_revision != from);
-    h->from = create.start_revision > h->after + 1 ? create.start_revision : 0;
+    const bool has_moved = create.start_revision > h->after + 1;
+    h->begins_in_gap = has_moved && is_readable(key, h->after);
+    h->from = has_moved && !h->begins_in_gap ? create.start_revision : 0;
 }

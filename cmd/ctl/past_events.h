@@ -32,7 +32,8 @@ struct history {
 
     struct change *changes; /* oldest first; never freed */
     size_t count, capacity;
-    int64_t from; /* earlier revisions are compacted; 0 if none are */
+    int64_t from;       /* earlier revisions are compacted; 0 if none are */
+    bool begins_in_gap; /* a restore or a recovery has skipped `after` */
 };
 
 /* Returns the author record in a response, which may be malformed. */

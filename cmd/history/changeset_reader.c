@@ -209,8 +209,11 @@ static struct window_request request_to_move(const struct changeset_reader *r)
         sample == MARGIN ? r->all.events[sample - 1].revision : r->end;
     const double span = 0.9 * (double)(sample_end - r->start + 1) *
                         (double)q.before_max / (double)(sample + 1);
-    q.history.after =
-        span + 2 < (double)q.first ? q.first - (int64_t)span - 2 : 0;
+    /* Such steps would take long to cross the revisions skipped by a restore.
+     */
+    const bool can_step =
+        span + 2 < (double)q.first && !r->windows[0].begins_in_gap;
+    q.history.after = can_step ? q.first - (int64_t)span - 2 : 0;
     return q;
 }
 

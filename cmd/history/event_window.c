@@ -216,6 +216,7 @@ struct event_window event_window_read(const struct selection *s,
         r.window.start = h->after > 0 && h->from == 0 ? h->after + 1 : 0;
     }
     r.window.compacted = h->from;
+    r.window.begins_in_gap = h->begins_in_gap;
     reading_fini(&r);
     return r.window;
 }

@@ -25,8 +25,9 @@ struct event_window {
     /* The revisions that are covered. `start` is 0 if there are no older
      * events, and `end` is the request's `now` if there are no later ones. */
     int64_t start, end;
-    int64_t start_ns;  /* the time of the first event, even if it is omitted */
-    int64_t compacted; /* the oldest remaining revision, if that was reached */
+    int64_t start_ns;   /* the time of the first event, even if it is omitted */
+    int64_t compacted;  /* the oldest remaining revision, if that was reached */
+    bool begins_in_gap; /* as in struct history */
 };
 
 struct event_window event_window_read(const struct selection *s,

@@ -10,7 +10,7 @@ import signal
 import subprocess
 import termios
 
-from harness import calls, group, joined, metrics, rig, tap, waits
+from harness import calls, group, joined, locks, metrics, rig, tap, waits
 from harness.inotify import Watcher
 from harness.joined import machines
 from harness.tap import expect, expect_equal, test
@@ -380,6 +380,32 @@ def a_restore_lowers_no_fencing_token_and_keeps_the_history(_):
         n1.run("endpoint", "hashkv")
         n1.run("compaction", str(calls.revision(n1.mount)), "--physical")
     contains(n1.attempt("status").stdout, "copy them to another machine")
+
+
+@test(limit=120)
+def skipped_revisions_end_no_list_of_changes_and_hold_up_no_reader(_):
+    rig.need_root("for another user")
+    n1, = machines("n1")
+    key = init(n1)
+    n1.write("cluster/early", "1")
+    file = save(n1, "compact", "--compact")
+    destroy(n1)
+    restore(n1, file, "--recovery-key-file", key)
+    skipped = n1.mount + "/.keelfs/at/%d" % (calls.revision(n1.mount) - 500)
+    root = os.open(skipped, os.O_PATH)
+
+    def read_as_stranger():
+        os.setuid(54321)
+        return calls.errno_of(os.open, "early", os.O_RDONLY, dir_fd=root) == "ESTALE"
+
+    locks.all_well([locks.child(read_as_stranger)])
+    os.close(root)
+    for first in range(0, 1024, 128):
+        n1.run("txn", input="\n" + "".join("put /many0/%d 1\n" % n for n in range(first, first + 128)) + "\n\n")
+    for turn in range(20):  # more events than `changes` reads at once
+        os.rename("%s/many%d" % (n1.mount, turn), "%s/many%d" % (n1.mount, turn + 1))
+        n1.run("put", "/between", str(turn))
+    contains(n1.run("changes", "-n", "0"), "early")
 
 
 if __name__ == "__main__":
