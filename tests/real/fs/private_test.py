@@ -66,6 +66,13 @@ def the_creators_close_keeps_another_machines_later_chmod(base):
         expect_equal([os.stat(root + "/f").st_mode & 0o777 for root in roots], [0o600] * len(roots))
 
 
+@test(limit=60)
+def a_creators_fchmod_admits_another_machines_user_before_the_close(base):
+    with served(base) as (_, roots), open(os.open(roots[0] + "/f", os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
+        os.fchmod(file.fileno(), 0o666)
+        expect_equal(shell("echo line >>f; stat -c %a f", roots[1], **OTHER), "666\n")
+
+
 # A user must not read a private directory's history by creating a directory with its old name.
 @test(limit=60)
 def the_log_goes_by_the_directories_of_each_revision(base):
