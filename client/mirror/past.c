@@ -4,6 +4,7 @@
 #include "lib/kv/prefix.h"
 
 #define CONFIRMED_NS (1000 * MS_NS)
+#define IDLE_NS      (10 * CONFIRMED_NS)
 #define BYTES_MAX    ((uint64_t)32 << 20) /* about 100,000 names */
 
 enum fact_kind { FACT_REVISION, FACT_KEY, FACT_GROUP, FACT_LISTING };
@@ -11,8 +12,8 @@ enum fact_kind { FACT_REVISION, FACT_KEY, FACT_GROUP, FACT_LISTING };
 struct fact {
     struct omap_node node; /* by revision, kind and name */
     union {
-        int64_t confirmed_ns;       /* FACT_REVISION */
-        const struct kv_item *item; /* FACT_KEY, FACT_GROUP; NULL: absent */
+        int64_t confirmed_ns;          /* FACT_REVISION */
+        struct mirror_past_name *name; /* FACT_KEY, FACT_GROUP; NULL: absent */
         /* FACT_LISTING: each of the directory's entries in this range has a
          * fact of its own. */
         struct kv_keys listed;
@@ -21,13 +22,14 @@ struct fact {
 
 void mirror_past_clear(struct mirror_past *p)
 {
+    mirror_past_drop_values(p);
     arena_fini(&p->arena);
     *p = (struct mirror_past){0};
 }
 
 void mirror_past_expire(struct mirror_past *p)
 {
-    if (loop_boot_ns() - p->confirmed_ns >= CONFIRMED_NS) {
+    if (loop_boot_ns() - p->confirmed_ns >= IDLE_NS) {
         mirror_past_clear(p);
     }
 }
@@ -66,13 +68,13 @@ static struct fact *find_or_add(struct mirror_past *p, int64_t revision,
 
 enum read_kind { READS_OTHER, READS_KEY, READS_GROUP, READS_LISTING };
 
-static bool has_only_names(const struct kv_range_spec *s)
+static bool is_ordinary(const struct kv_range_spec *s)
 {
     const bool filters = s->min_mod_revision != 0 || s->max_mod_revision != 0 ||
                          s->min_create_revision != 0 ||
                          s->max_create_revision != 0;
     const bool has_extras = s->authors || s->quota || s->time_ns != 0;
-    return s->keys_only && !s->count_only && !filters && !has_extras &&
+    return !s->count_only && !filters && !has_extras &&
            s->sort_order == KV_SORT_NONE;
 }
 
@@ -86,7 +88,7 @@ static bool ends_with_directory(struct kv_keys keys, struct bytes directory)
 static enum read_kind kind_of(const struct kv_range_spec *s)
 {
     const struct bytes key = s->keys.key;
-    if (!has_only_names(s)) {
+    if (!s->keys_only || !is_ordinary(s)) {
         return READS_OTHER;
     }
     if (!s->grouped) {
@@ -109,14 +111,15 @@ static void note_item(struct mirror_past *p, int64_t revision,
 {
     struct fact *f = find_or_add(
         p, revision, item->group ? FACT_GROUP : FACT_KEY, item->key);
-    if (f->item == NULL) {
-        struct kv_item *copy = arena_get(&p->arena, sizeof *copy);
+    if (f->name == NULL) {
+        f->name = arena_get(&p->arena, sizeof *f->name);
+        struct kv_item *copy = &f->name->item;
         *copy = *item;
         copy->key = bytes_after(f->node.key, f->node.key.size - item->key.size);
         copy->attrs = arena_copy(&p->arena, item->attrs);
         copy->value = copy->author = BYTES_NONE;
-        f->item = copy;
     }
+    f->name->is_requested = false;
 }
 
 /* Returns the first key after the item. */
@@ -236,8 +239,37 @@ bool mirror_past_find(const struct mirror *m, const struct kv_range_spec *spec,
     const struct fact *f =
         find(&m->past, spec->revision,
              kind == READS_KEY ? FACT_KEY : FACT_GROUP, spec->keys.key);
-    const struct kv_item *item = f != NULL ? f->item : NULL;
+    const struct kv_item *item =
+        f != NULL && f->name != NULL ? &f->name->item : NULL;
     *ret = (struct kv_range_result){
         .items = item, .items_count = item != NULL, .count = item != NULL};
     return f != NULL || is_listed(&m->past, spec, kind);
+}
+
+struct mirror_past_name *mirror_past_file(const struct mirror *m,
+                                          const struct kv_range_spec *spec)
+{
+    const bool reads_value = !spec->keys_only && !spec->grouped &&
+                             keys_single(&spec->keys) && is_ordinary(spec);
+    const struct fact *f =
+        reads_value ? find(&m->past, spec->revision, FACT_KEY, spec->keys.key)
+                    : NULL;
+    return f != NULL ? f->name : NULL;
+}
+
+struct mirror_past_name *mirror_past_file_from(const struct mirror_past *p,
+                                               int64_t revision,
+                                               struct bytes key)
+{
+    scoped_buf id = {0};
+    put_id(&id, revision, FACT_KEY, key);
+    const struct bytes files = {id.data, id.size - key.size};
+    for (struct omap_node *at = omap_from(&p->facts, buf_bytes(&id));
+         at != NULL && bytes_starts_with(at->key, files); at = omap_next(at)) {
+        const struct fact *f = container_of(at, struct fact, node);
+        if (f->name != NULL) {
+            return f->name;
+        }
+    }
+    return NULL;
 }

@@ -256,13 +256,16 @@ static bool recall_txn(struct mirror_request *req)
 
 static void forward_range(struct mirror_request *req)
 {
-    if (recall(req, &range_of(req)->spec, &range_of(req)->result)) {
+    struct kv_range *r = range_of(req);
+    if (recall(req, &r->spec, &r->result) ||
+        mirror_past_take_value(req->mirror, &req->arena, &r->spec,
+                               &r->result)) {
         mirror_respond(req, ST_OK);
         return;
     }
     req->inner.range = (struct kv_range){
         .call = {.done = forward_range_done, .timeout_ms = mirror_left_ms(req)},
-        .spec = range_of(req)->spec};
+        .spec = r->spec};
     req->stage = REQUEST_FETCHING;
     kv_range(req->mirror->remote, &req->inner.range);
 }

@@ -5,6 +5,7 @@ import contextlib
 import errno
 import itertools
 import os
+import random
 import subprocess
 import sys
 import threading
@@ -91,6 +92,30 @@ def an_old_listing_serves_the_look_ups_of_its_files(base):
         remote.run("--endpoints", members[0].url, "compaction", str(then + 1), check=True)
         expect_equal(calls.errno_of(calls.read, at + "/f7"), "ESTALE", "a compacted value")
         expect_equal(calls.errno_of(os.stat, at + "/f8"), "ESTALE", "a look-up after that")
+
+
+@test(limit=180)
+def old_files_share_the_requests_for_their_values(base):
+    def reads():
+        return sum(total(members, "grpc_server_started_total", method) for method in ('"Range"', '"Txn"'))
+
+    def is_cheap():
+        names, before = os.listdir(at), reads()
+        random.Random(1).shuffle(names)  # as cp, which goes by inode numbers
+        expect_equal({name: calls.read(at + "/" + name) for name in names}, old)
+        return reads() - before < 30
+
+    old = {"f%d" % n: b"%d\n" % n * n for n in range(100)}
+    with served.Running(served.members_of(base, 1)) as members, mounted(base, members[0], "far") as root:
+        os.mkdir(root + "/d")
+        for name, value in old.items():
+            calls.put(root + "/d/" + name, value)
+        then = calls.revision(root)
+        at = "%s/.keelfs/at/%d/d" % (root, then)
+        subprocess.run("echo new >d/f1; rm d/f2*", shell=True, cwd=root, check=True)
+        tap.wait_until(is_cheap, 20, "100 old files with few requests")
+        remote.run("--endpoints", members[0].url, "compaction", str(then + 1), check=True)
+        expect_equal(calls.errno_of(calls.read, at + "/f7"), "ESTALE", "a compacted value that was read before")
 
 
 @test(limit=180, soak="on a busy machine, the lease ends during the read")
