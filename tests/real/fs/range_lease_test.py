@@ -118,6 +118,46 @@ def old_files_share_the_requests_for_their_values(base):
         expect_equal(calls.errno_of(calls.read, at + "/f7"), "ESTALE", "a compacted value that was read before")
 
 
+@contextlib.contextmanager
+def another_user():
+    os.seteuid(65534)
+    try:
+        yield
+    finally:
+        os.seteuid(0)
+
+
+@test(limit=180)
+def another_users_old_files_need_few_requests_and_close_at_once(base):
+    """The reader learns of each change only while it opens the file."""
+    def outcome(call, *arguments, **keywords):
+        with another_user():
+            return calls.errno_of(lambda: call(*arguments, **keywords))
+
+    def is_cheap():
+        before = total(members, "grpc_server_started_total", '"Range"')
+        expect_equal({outcome(os.stat, at + "/a/d/f") for _ in range(50)}, {"ok"})
+        return total(members, "grpc_server_started_total", '"Range"') - before < 25
+
+    rig.need_root("another user")
+    os.chmod(base, 0o755)
+    with served.Running(served.members_of(base, 1)) as members, \
+            mounted(base, members[0], "w", "kernel_cache=off") as w, mounted(base, members[0], "r", "allow_other", 10) as r:
+        subprocess.run("for d in a b c e g; do mkdir -p $d/d; touch $d/d/f; done; touch top; mkdir x; ln c/d/f x/link",
+                       shell=True, cwd=w, check=True, umask=0o022)
+        at = "%s/.keelfs/at/%d" % (r, calls.revision(w))
+        os.rename(w + "/e/d/f", w + "/x/moved")
+        tap.wait_until(is_cheap, 20, "look-ups under a lease")
+        for path, closed in (("/a/d/f", "/a/d/f"), ("/b/d/f", "/b"), ("/c/d/f", "/x/link"), ("/e/d/f", "/x/moved"),
+                             ("/top", "/top"), ("/g/d/f", "/")):
+            # Without a path to walk, the file's own check is the only one.
+            with open(os.open(at + path, os.O_RDONLY), "rb") as file:
+                link = "/proc/self/fd/%d" % file.fileno()
+                lease(members, lambda: outcome(os.access, link, os.R_OK, effective_ids=True))
+                os.chmod(w + closed, 0o700)
+                expect_equal(outcome(calls.read, link), "EACCES", "%s after a chmod of %s" % (path, closed))
+
+
 @test(limit=180, soak="on a busy machine, the lease ends during the read")
 def reading_a_changed_file_takes_three_requests_at_any_depth(base):
     def is_cheap():
