@@ -12,7 +12,7 @@
 
 /* Callers prefetch for at most this many keys, and this many bytes of values,
  * at a time. */
-#define PREFETCH_KEYS  256
+#define PREFETCH_KEYS  1024
 #define PREFETCH_BYTES ((uint64_t)1 << 20)
 /* The size to assume for a value on stock etcd, which does not report sizes. */
 #define PREFETCH_UNKNOWN_BYTES (PREFETCH_BYTES / 64)

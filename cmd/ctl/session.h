@@ -101,6 +101,12 @@ session_page(const char *endpoint, const char *path, int64_t limit_ms,
  * process if the connection was lost. */
 void session_start(struct channel_call *q, const char *path, int64_t timeout_ms,
                    const ProtobufCMessage *request);
+/* Waits for such a request, and returns what session_try() would. It neither
+ * logs in nor sends the request again. *ret_why may point into *q. */
+void *session_finish(struct channel_call *q, const char *path,
+                     const ProtobufCMessage *request,
+                     const ProtobufCMessageDescriptor *response_type,
+                     const char **ret_why);
 
 /* --- concurrent connections to other members --- */
 

@@ -207,6 +207,34 @@ static const struct channel_call *request_logged_in(const char *path,
     return q;
 }
 
+static void *result_of(const struct channel_call *q, const char *path,
+                       struct bytes request,
+                       const ProtobufCMessageDescriptor *response_type,
+                       const char **ret_why)
+{
+    session.error = session_error_of(q);
+    *ret_why = session_error_text(q->why, path, request);
+    if (q->code != GRPC_OK) {
+        return NULL;
+    }
+    void *message = session_unpack(response_type, buf_bytes(&q->reply));
+    if (message == NULL) {
+        *ret_why = "cannot decode the server's response";
+    }
+    return message;
+}
+
+void *session_finish(struct channel_call *q, const char *path,
+                     const ProtobufCMessage *request,
+                     const ProtobufCMessageDescriptor *response_type,
+                     const char **ret_why)
+{
+    scoped_buf bytes = {0};
+    session_pack(&bytes, request);
+    await(q, path);
+    return result_of(q, path, buf_bytes(&bytes), response_type, ret_why);
+}
+
 /* *ret_why is valid until the next request. */
 void *session_try_bytes(const char *path, struct bytes request,
                         const ProtobufCMessageDescriptor *response_type,
@@ -223,16 +251,7 @@ void *session_try_bytes(const char *path, struct bytes request,
     if (shows_wait) {
         progress_end();
     }
-    session.error = session_error_of(q);
-    *ret_why = session_error_text(q->why, path, request);
-    if (q->code != GRPC_OK) {
-        return NULL;
-    }
-    void *message = session_unpack(response_type, buf_bytes(&q->reply));
-    if (message == NULL) {
-        *ret_why = "cannot decode the server's response";
-    }
-    return message;
+    return result_of(q, path, request, response_type, ret_why);
 }
 
 struct session_error session_error(void)

@@ -16,6 +16,10 @@
 
 /* The most retries of a transaction that a share's trial has delayed. */
 #define TRIAL_RETRIES_MAX 100
+/* The most transactions in flight. Their number begins at one, and doubles. */
+#define CONCURRENT_MAX 32
+
+#define TXN_PATH "/etcdserverpb.KV/Txn"
 
 /* One operation of a transaction. */
 struct step {
@@ -195,6 +199,15 @@ static bool follow_trials(const struct revert_plan *plan,
     return has_followed;
 }
 
+static void note_commit(const struct step *steps, size_t count,
+                        int64_t revision)
+{
+    for (size_t i = 0; i < count; i++) {
+        struct revert_entry *e = steps[i].entry;
+        e->revision = e->action == REVERT_DELETE ? 0 : revision;
+    }
+}
+
 static enum outcome commit_once(const struct revert_plan *plan,
                                 const struct step *steps, size_t count,
                                 int64_t *ret_revision, const char **ret_why)
@@ -221,10 +234,7 @@ static enum outcome commit_once(const struct revert_plan *plan,
     }
     *ret_revision = session_revision(r->header);
     protobuf_c_message_free_unpacked(&r->base, NULL);
-    for (size_t i = 0; i < count; i++) {
-        struct revert_entry *e = steps[i].entry;
-        e->revision = e->action == REVERT_DELETE ? 0 : *ret_revision;
-    }
+    note_commit(steps, count, *ret_revision);
     return COMMITTED;
 }
 
@@ -392,45 +402,161 @@ static void update_other_names(const struct steps *s, size_t done,
     }
 }
 
+/* --- committing the transactions --- */
+
+struct run {
+    const struct revert_plan *plan;
+    const char *advice;
+    struct steps steps;
+    size_t done;       /* these first steps are committed */
+    size_t count_max;  /* of the steps in one transaction */
+    size_t concurrent; /* how many transactions may be sent next */
+    struct revert_result result;
+};
+
+/* Counts a transaction of the next steps as committed. */
+static void advance(struct run *r, size_t count, int64_t revision)
+{
+    r->result.keys += r->steps.list[r->done].closes ? 0 : count;
+    r->result.transactions++;
+    r->result.revision =
+        revision > r->result.revision ? revision : r->result.revision;
+    r->done += count;
+    update_other_names(&r->steps, r->done, revision);
+}
+
+/* The revert has failed at the next step. */
+static _Noreturn void stop(const struct run *r, enum outcome outcome,
+                           const char *why)
+{
+    char state[4096];
+    (void)snprintf(state, sizeof state, "the revert stopped after %zu %s. %s",
+                   r->result.keys, plural(r->result.keys, "key", "keys"),
+                   r->advice);
+    if (outcome == TOO_LARGE) {
+        refuse_value(r->plan, r->steps.list[r->done].entry, why, state);
+    }
+    ctl_fail(CTL_ERROR, "%s; %s", why, state);
+}
+
+static void commit_next(struct run *r)
+{
+    const struct step *next = r->steps.list + r->done;
+    const size_t left = r->steps.count - r->done;
+    const size_t count =
+        batch_size(next, left < r->count_max ? left : r->count_max);
+    int64_t revision = 0;
+    const char *why;
+    const enum outcome outcome = commit(r->plan, next, count, &revision, &why);
+    if (outcome == COMMITTED) {
+        advance(r, count, revision);
+        r->concurrent = r->concurrent > 1 ? r->concurrent : 2;
+    } else if (outcome == TOO_LARGE && count > 1) {
+        /* The server has lower limits, so retry with half as many steps. */
+        r->count_max = count / 2;
+    } else {
+        stop(r, outcome, why);
+    }
+}
+
+/* Counts the next steps that may be sent together, in any order: files of one
+ * phase that have one name each, and no more bytes than one transaction. */
+static size_t count_independent(const struct run *r)
+{
+    const struct step *next = r->steps.list + r->done;
+    size_t count = 0, bytes = 0;
+    for (; count < r->steps.count - r->done &&
+           count < r->concurrent * r->count_max;
+         count++) {
+        const struct revert_entry *e = next[count].entry;
+        const bool is_in_phase = r->plan->only == NULL ||
+                                 undo_phase(&next[count]) == undo_phase(next);
+        bytes += e->value.size;
+        if (revert_is_marker(e->key) || e->now.link.count > 1 || !is_in_phase ||
+            bytes > REVERT_BATCH_BYTES) {
+            break;
+        }
+    }
+    return count;
+}
+
+static void swap_steps(struct step *a, struct step *b, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        const struct step kept = a[i];
+        a[i] = b[i];
+        b[i] = kept;
+    }
+}
+
+static bool has_had_no_effect(const struct channel_call *q)
+{
+    const bool is_refusal =
+        q->code == GRPC_INVALID_ARGUMENT || q->code == GRPC_UNAUTHENTICATED ||
+        q->code == GRPC_PERMISSION_DENIED || q->code == GRPC_RESOURCE_EXHAUSTED;
+    return q->is_over && (q->answered ? is_refusal : q->unprocessed);
+}
+
+/* Commits that many full transactions of independent steps in one round trip.
+ * One that changes nothing stays next, for commit_next() to retry or report. */
+static void commit_concurrently(struct run *r, size_t transactions)
+{
+    struct step *first = r->steps.list + r->done;
+    const size_t count = r->count_max;
+    Etcdserverpb__TxnRequest *requests[CONCURRENT_MAX];
+    struct channel_call *calls = xcalloc(transactions, sizeof *calls);
+    for (size_t i = 0; i < transactions; i++) {
+        requests[i] = request_for(r->plan, first + i * count, count);
+        session_start(&calls[i], TXN_PATH, REVERT_TIMEOUT_MS,
+                      &requests[i]->base);
+    }
+    r->concurrent =
+        r->concurrent < CONCURRENT_MAX ? 2 * r->concurrent : CONCURRENT_MAX;
+    for (size_t i = 0; i < transactions; i++) {
+        const char *why;
+        Etcdserverpb__TxnResponse *response =
+            session_finish(&calls[i], TXN_PATH, &requests[i]->base,
+                           &etcdserverpb__txn_response__descriptor, &why);
+        if (response == NULL && !has_had_no_effect(&calls[i])) {
+            stop(r, FAILED, why);
+        }
+        if (response != NULL && response->succeeded) {
+            struct step *steps = first + i * count;
+            const int64_t revision = session_revision(response->header);
+            note_commit(steps, count, revision);
+            swap_steps(steps, r->steps.list + r->done, count);
+            advance(r, count, revision);
+        } else {
+            r->concurrent = 1;
+        }
+        protobuf_c_message_free_unpacked((ProtobufCMessage *)response, NULL);
+        protobuf_c_message_free_unpacked(&requests[i]->base, NULL);
+        buf_fini(&calls[i].reply);
+    }
+    free(calls);
+}
+
 struct revert_result revert_in_batches(struct revert_plan *plan,
                                        const char *advice)
 {
-    struct steps s = steps_in_safe_order(plan);
-    size_t done = 0, keys = 0, transactions = 0, count_max = REVERTS_MAX;
-    int64_t revision = 0;
+    struct run r = {.plan = plan,
+                    .advice = advice,
+                    .steps = steps_in_safe_order(plan),
+                    .count_max = REVERTS_MAX,
+                    .concurrent = 1};
     progress_begin("writing", "keys");
-    while (done < s.count) {
-        progress_moved(NULL, done, s.count);
-        const struct step *next = s.list + done;
-        const size_t left = s.count - done;
-        const size_t count =
-            batch_size(next, left < count_max ? left : count_max);
-        const char *why;
-        char state[4096];
-        const enum outcome outcome = commit(plan, next, count, &revision, &why);
-        if (outcome == COMMITTED) {
-            done += count;
-            update_other_names(&s, done, revision);
-            keys += next->closes ? 0 : count;
-            transactions++;
-            continue;
+    while (r.done < r.steps.count) {
+        progress_moved(NULL, r.done, r.steps.count);
+        const size_t transactions = count_independent(&r) / r.count_max;
+        if (transactions > 1 && channel_is_ready(session_connection())) {
+            commit_concurrently(&r, transactions);
+        } else {
+            commit_next(&r);
         }
-        if (outcome == TOO_LARGE && count > 1) {
-            /* The server has lower limits, so retry with half as many steps. */
-            count_max = count / 2;
-            continue;
-        }
-        (void)snprintf(state, sizeof state,
-                       "the revert stopped after %zu %s. %s", keys,
-                       plural(keys, "key", "keys"), advice);
-        if (outcome == TOO_LARGE) {
-            refuse_value(plan, next->entry, why, state);
-        }
-        ctl_fail(CTL_ERROR, "%s; %s", why, state);
     }
     progress_end();
-    free(s.list);
-    return (struct revert_result){keys, transactions, revision};
+    free(r.steps.list);
+    return r.result;
 }
 
 /* --- output --- */

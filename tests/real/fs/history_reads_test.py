@@ -82,6 +82,48 @@ def many_files_share_their_round_trips(base):
         expect_equal(calls.read(root + "/d/199.conf"), b"old\n")
 
 
+def fill(server, count):
+    """Puts the keys /d/0000 and so on, and returns what `get` prints for them."""
+    for at in range(0, count, 128):
+        puts = "".join("put /d/%04d v%d\n" % (n, n) for n in range(at, min(at + 128, count)))
+        remote.run("--endpoints", server.endpoint, "txn", input="\n%s\n\n" % puts, check=True)
+    return run(server, "get", "--prefix", "/d/").stdout
+
+
+@test(limit=120)
+def the_transactions_of_a_large_undo_share_their_round_trips(base):
+    with served(base) as (server, (root, _)):
+        wanted, relay = fill(server, 4000), RoundTrips(server.port)
+        run(server, "del", "--prefix", "/d/")
+        run(relay, "undo", "/d", calls.revision(root), "--yes")
+        expect_equal(run(server, "get", "--prefix", "/d/").stdout, wanted)
+        expect(relay.count < 4000 // 64, "%d round trips, which is one for each transaction" % relay.count)
+
+
+@test(limit=120)
+def a_conflict_among_concurrent_transactions_loses_nothing(base):
+    with served(base) as (server, (root, _)):
+        wanted, good = fill(server, 1000), calls.revision(root)
+        run(server, "del", "--prefix", "/d/")
+
+        class InterferingRelay(Relay):
+            @staticmethod
+            def pass_responses(far, near):
+                with contextlib.suppress(OSError):
+                    while data := far.recv(65536):
+                        if calls.revision(root) == good + 2:  # the first transaction is alone
+                            run(server, "put", "/d/0300", "other")
+                        near.sendall(data)
+
+        words = ["revert", "--prefix", "/d/", "--to", good, "--non-atomic"]
+        said = run(InterferingRelay(server.port), *words, status=1).stderr
+        restored = len(os.listdir(root + "/d")) - 1
+        expect("another client changed" in said and "stopped after %d keys" % restored in said, said)
+        expect_equal(calls.read(root + "/d/0300"), b"other")
+        expect("reverted %d keys" % (1000 - restored) in run(server, *words).stdout, "the rest")
+        expect_equal(run(server, "get", "--prefix", "/d/").stdout, wanted)
+
+
 @test(limit=300)
 def a_long_list_has_every_change_and_needs_no_more_memory(base):
     with served(base) as (server, (root, _)):
