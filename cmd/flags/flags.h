@@ -107,6 +107,7 @@ struct flags {
     const char **notes; /* to warn with */
     size_t notes_count;
     const struct flag *repeated; /* a text flag whose first value was dropped */
+    const char *ignored_variable; /* a boolean whose value means nothing */
 
     /* Set these before flags_read_line(). etcd's syntax needs none of them. */
     enum flag_syntax syntax;

@@ -18,6 +18,22 @@ def override(machine, text):
     machine.write("etc/default/keelfs", text)
 
 
+@test(limit=90)
+def a_meaningless_read_leases_variable_stops_only_a_new_member(_):
+    n1, = machines("n1")
+    n1.set_up("init", "--address", "127.0.0.1", "--tokens", "0")
+    override(n1, "KEELFS_READ_LEASES=disabled\n")
+    n1.launch()
+    expect_equal(tap.ended(n1.process, 30), 2, "the exit status of a new member")
+    expect("KEELFS_READ_LEASES must be" in n1.log(), n1.log())
+    override(n1, "")
+    n1.start()
+    n1.stop()
+    override(n1, "KEELFS_READ_LEASES=disabled\n")
+    n1.start()
+    expect("KEELFS_READ_LEASES: ignored" in n1.log(), n1.log())
+
+
 @test(limit=120)
 def restore_leave_and_join_use_moved_directories(_):
     n1, n2 = machines("n1", "n2")
