@@ -100,6 +100,28 @@ def root_uses_its_reserve_on_a_disk_that_another_user_has_filled(base):
         expect(gateway.get(m, "/file", revision=2), "the history was compacted")
 
 
+@test(limit=120, needs=("mkfs.ext4", "setpriv"))
+def a_member_rewrites_the_record_of_its_read_leases_on_a_full_disk(base):
+    """An upgrade does that too. Another user has taken the reserved blocks, so a freed block does not come back."""
+    rig.need_root("mounting an ext4")
+    m, = served.members_of(base, 1)
+    m.wrap = ["setpriv", "--bounding-set=-sys_resource", "--inh-caps=-sys_resource"]
+    os.makedirs(m.data, exist_ok=True)
+    script = "truncate -s 128M $0.img; mkfs.ext4 -q -b 4096 $0.img; mount -o loop,resuid=5000 $0.img $0"
+    if subprocess.run(["sh", "-ec", script, m.data]).returncode:
+        raise tap.Skip("an ext4 cannot be mounted")
+    with contextlib.ExitStack() as stack:
+        stack.callback(rig.unmount, m.data)
+        stack.enter_context(served.Running([m]))
+        gateway.put(m, "/file", b"kept")
+        m.stop()
+        with open(m.data + "/other", "w") as other:
+            subprocess.run(["cat", "/dev/zero"], stdout=other, stderr=subprocess.DEVNULL, user=5000)
+        m.arguments += ["--heartbeat-interval", "90"]
+        m.start(30)
+        expect_equal(served.ctl(m, "get", "/file").split(), ["/file", "kept"])
+
+
 @test(limit=120)
 def the_reserve_lets_a_full_member_delete_and_compact(base):
     with on_disks(base, [64], ["--history-min-age", "1h"]) as (m,):
