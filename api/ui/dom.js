@@ -5,8 +5,10 @@ export function el(name, properties = {}, ...children) {
   const element = document.createElement(tag || "div");
   element.className = classes.join(" ");
   for (const [key, value] of Object.entries(properties)) {
-    if (key.startsWith("on") || key === "identity") {
-      element[key] = value;
+    if (key === "identity") {
+      element.identity = value;
+    } else if (key.startsWith("on")) {
+      element[key] = event => void value?.(event); // a result of false would cancel the event
     } else if (value !== null && value !== false && value !== undefined) {
       element.setAttribute(key, value === true ? "" : value);
     }

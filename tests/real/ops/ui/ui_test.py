@@ -697,7 +697,7 @@ def a_value_goes_back_and_a_deleted_one_returns(b: Browser, s: Server) -> None:
     b.sees("This key does not exist")
     expect_equal(s.get("/past/a"), None, "the key")
     b.click("Restore Revision %d" % first)
-    b.sees("a good value")
+    b.sees("Restored revision %d as" % first)
     expect_equal(s.get("/past/a"), "a good value\nthe same", "the value")
     b.sees(", deleted", "Revision %d, created" % first, "No older revisions.")
 

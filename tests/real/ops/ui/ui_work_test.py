@@ -15,6 +15,7 @@ from ui_test import SLOW_BROWSER, Rig, Server, compare_folder, key_page, put_man
 
 tap.TESTS.clear()  # those of the imported files
 
+ESCAPE = "\ue00c"
 # Holds the reply to the next write until release(true) delivers it, or release(false) drops it.
 HOLD_REPLY = """const fetched = window.fetch;
     window.release = null;
@@ -57,6 +58,10 @@ def a_slow_or_lost_save_and_cancel_lose_no_text(b: Browser, s: Server) -> None:
         b.sees("What you typed meanwhile is not saved yet")
         expect_equal((s.get("/slow-save"), editor(b)), (text, [text + " more"]))
         expect("nother client" not in b.text(), b.text())
+    b.click("Cancel")
+    b.sees("Discard your edit?")
+    b.keys(ESCAPE)
+    tap.wait_until(lambda: "Discard your edit?" not in b.text(), 8, "the end of the question")
     b.click("Cancel")
     b.sees("Discard your edit?")
     b.keys(ENTER)  # Cancel has the focus
@@ -144,6 +149,23 @@ def a_large_removal_is_undone_and_restored(b: Browser, s: Server) -> None:
         b.click("Restore")
         b.sees("Restored 575 keys as", limit=120)
         expect_equal(shell(listing, root + "/d"), before, "after the restore")
+
+
+@test(limit=240, soak=SLOW_BROWSER)
+def a_removed_folder_returns_with_its_header(b: Browser, s: Server) -> None:
+    with mounted() as own:
+        root = own.mounts[0]
+        before = shell("mkdir -m 750 d; echo 1 | tee d/{1..77} >/dev/null;" + LISTING, root)
+        since = shell("cat .keelfs/revision; rm -r d", root).strip()
+        b.open(own.url + "/ui/#/folder//d/")
+        b.sees("This folder does not exist")
+        for part in change_examples.changes(own.url, "/d/", "--since", since):  # one, unless the machine has stalled
+            click_undo(b, part["number"])
+            b.click("Undo")
+            b.sees("Undid change %d " % part["number"], limit=30)
+        b.click("Compare")  # the list holds the page still until the pointer leaves it
+        b.sees("77 keys, at revision", "Directory, mode 0750")
+        expect_equal(shell(LISTING, root), before)
 
 
 @test(limit=240, soak=SLOW_BROWSER)
