@@ -23,6 +23,9 @@ static void add(struct lock_claims *l, struct lock_claim c,
 static void add_record(struct lock_claims *l, const struct kv_item *item)
 {
     struct fs_lock_record record = {0};
+    uint64_t file = 0;
+    int64_t lease;
+    (void)kv_lock_key_read(item->key, &file, &lease);
     fs_lock_record_read(item->value, &record);
     for (size_t k = 0; k < record.held.count + record.waits.count; k++) {
         const bool is_held = k < record.held.count;
@@ -38,6 +41,7 @@ static void add_record(struct lock_claims *l, const struct kv_item *item)
                                 .kind = fs_lock_kind_name(lock->kind),
                                 .is_held = is_held,
                                 .is_shared = !lock->exclusive,
+                                .file = file,
                                 .order = is_held ? 0 : arrival,
                                 .pid = lock->pid},
             item);
@@ -85,7 +89,9 @@ void lock_claims_add(struct lock_claims *l, const struct kv_item *item)
 static int compare_locks(const struct lock_claim *a, const struct lock_claim *b)
 {
     const int by_name = bytes_compare(a->name, b->name);
-    return by_name != 0 ? by_name : a->is_queued - b->is_queued;
+    const int by_kind = a->is_queued - b->is_queued;
+    const int by_file = (a->file > b->file) - (a->file < b->file);
+    return by_name != 0 ? by_name : by_kind != 0 ? by_kind : by_file;
 }
 
 static int compare_claims(const void *left, const void *right)

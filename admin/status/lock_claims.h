@@ -14,6 +14,8 @@ struct lock_claim {
     struct bytes value; /* the beginning of that entry's */
     const char *kind;
     bool is_held, is_queued, is_shared;
+    bool has_former_name; /* the file was deleted, or moved and not found */
+    uint64_t file;        /* the inode number of a locked file */
     int64_t order, lease;
     uint32_t pid; /* 0: unknown */
 };

@@ -7,7 +7,6 @@
 #include "api/auth/internal.h"
 #include "lib/base/fiber.h"
 #include "lib/proto/overview.pb-c.h"
-#include "lib/proto/wire.h"
 
 /* A view needs a stack, and that of the locks reads the keys of all leases. */
 #define VIEWS_COST_MAX 256
@@ -17,12 +16,12 @@ enum view_state { VIEW_READS_RANGE, VIEW_READS_LEASE, VIEW_DONE };
 
 struct api_view {
     struct api_call *call; /* NULL once the client has gone */
-    const char *service;
+    const Keelfspb__ViewRequest *request;
     struct fiber *fiber;
     size_t cost;
     enum view_state state;
     enum status status; /* of the last read, and finally of the view */
-    struct buf json;
+    struct buf response;
 };
 
 /* --- on the fiber --- */
@@ -31,7 +30,8 @@ static void run(void *arg)
 {
     struct api_view *v = arg;
     const struct api_options *o = &v->call->api->options;
-    v->status = o->view(o->slow_arg, v, v->service, &v->json);
+    v->status = o->view(o->slow_arg, v, v->request->service, v->request->limit,
+                        &v->response);
     v->state = VIEW_DONE;
     fiber_wait();
     unreachable("a finished view was resumed");
@@ -122,7 +122,7 @@ static void advance(struct api_call *c)
     } else if (v->status != ST_OK) {
         api_fail_status(c, v->status);
     } else {
-        wire_add_bytes(api_begin(c), 1, buf_bytes(&v->json));
+        buf_append(api_begin(c), buf_bytes(&v->response));
         api_send_end(c);
     }
 }
@@ -155,7 +155,7 @@ static void free_view(void *own)
         fiber_go(v->fiber);
     }
     fiber_free(v->fiber);
-    buf_fini(&v->json);
+    buf_fini(&v->response);
     free(v);
 }
 
@@ -178,7 +178,7 @@ void api_page_view(struct api_call *c, struct bytes message)
     c->api->views_cost += cost;
     struct api_view *v = xcalloc(1, sizeof *v);
     *v = (struct api_view){.call = c,
-                           .service = request->service,
+                           .request = request,
                            .cost = cost,
                            .fiber = fiber_new(run, v)};
     c->own = v;

@@ -11,6 +11,7 @@ const PAGE = 500; // machines
 const NEUTRAL = ["as last reported", "checking", "checked", "running"];
 
 const shortId = id => el("code", {}, id?.slice(0, 8) ?? "unknown");
+const deploymentOf = async service => JSON.parse((await view({ service })).json);
 const isName = name => /^[\w@][\w.@-]{0,63}$/.test(name);
 
 // Finds the services by skipping from one folder to the next.
@@ -42,7 +43,7 @@ function machineRow(service, { name, release, condition, time: ns, error, unheal
     el("td.whole", {}, shortId(release)),
     el("td.whole", {}, el(`span.health${markOf([condition])}`, {}, condition)),
     el("td", {}, time(ns)),
-    el("td", {}, el("bdi.key", {}, notes.filter(Boolean).join("; "))));
+    el("td", {}, notes.some(Boolean) ? el("bdi.key", {}, notes.filter(Boolean).join("; ")) : null));
 }
 
 const releaseRow = (release, stable) => el("tr", {},
@@ -52,7 +53,7 @@ const releaseRow = (release, stable) => el("tr", {},
   el("td", {}, release.deployed ? "deployed " : "uploaded ", time(release.time), author(release.author)));
 
 async function overviewRow(name) {
-  const { stable, trial, failed, releases, machines } = await view({ service: name });
+  const { stable, trial, failed, releases, machines } = await deploymentOf(name);
   const conditions = machines.map(machine => machine.condition);
   const counted = [...new Set(conditions)].filter(one => one !== "ok").sort().map(one => `${conditions.filter(other => other === one).length} ${one}`);
   const words = [trial && "on trial", failed && "the last deployment failed", ...counted].filter(Boolean);
@@ -66,7 +67,7 @@ async function overviewRow(name) {
 }
 
 async function serviceSections(name, shown, showMore) {
-  const { stable, trial, failed, failure, machines_on_trial: tried, releases, machines } = await view({ service: name });
+  const { stable, trial, failed, failure, machines_on_trial: tried, releases, machines } = await deploymentOf(name);
   return [
     el("section", {}, el("h2", {}, name),
       stable ? el("p", {}, "Stable release ", shortId(stable.id), ", since ", time(stable.time), author(stable.author))

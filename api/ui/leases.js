@@ -8,6 +8,7 @@ import { hex } from "./health.js";
 const PAGE = 50;
 const KEYS_SHOWN = 5;
 const CLAIMS_SHOWN = 20; // of one lock
+const CLAIMS_MAX = 2000;
 
 async function leasesFrom(ids, at) {
   const found = await Promise.all(ids.slice(at, at + PAGE).map(ID =>
@@ -27,10 +28,10 @@ function leaseRow(lease) {
       mount ? "file locks of a mount" : keys.length === 0 && !lease.error ? "no keys" : null));
 }
 
-function claimLine({ key, value, kind, queued, shared, lease, pid, author }) {
+function claimLine({ key, value, kind, queued, shared, lease, pid = "?", author = "" }) {
   const machine = machineOf(author) ?? "unknown";
   const label = [...new Set([machine, nameOf(decode(value))])].filter(Boolean).join(", ");
-  return queued ? el("a", { href: linkTo(decode(key)), title: author }, el("bdi", {}, label), `, lease ${lease}`)
+  return queued ? el("a", { href: linkTo(decode(key)), title: author }, el("bdi", {}, label), `, lease ${hex(lease)}`)
     : el("div", { title: author }, `process ${pid} on ${machine} (${shared ? "shared" : "exclusive"} ${kind})`);
 }
 
@@ -38,18 +39,20 @@ const claimList = claims => (claims.length === 0 ? "none" : [...claims.slice(0, 
   claims.length > CLAIMS_SHOWN ? `and ${claims.length - CLAIMS_SHOWN} more` : null]);
 
 function lockRow(claims) {
-  const [{ name, queued }] = claims;
-  const [holders, waiters] = [true, false].map(holds => claims.filter(claim => claim.holds === holds));
+  const [{ name, queued, former_name: isFormer }] = claims;
+  const isFile = !queued && !isFormer;
+  const [holders, waiters] = [true, false].map(holds => claims.filter(claim => !!claim.holds === holds));
   return el("tr", {},
-    el("th", { scope: "row" }, el(queued ? "span.key" : "a.key", { href: !queued && linkTo(decode(name)) }, el("bdi", {}, nameOf(decode(name))))),
+    el("th", { scope: "row" }, el(isFile ? "a.key" : "span.key", { href: isFile && linkTo(decode(name)) }, el("bdi", {}, nameOf(decode(name)))),
+      isFormer ? el("span.how", {}, " (former name)") : null),
     el("td", {}, queued && holders.length === 0 ? "an older lock below this name" : claimList(holders)), el("td", {}, claimList(waiters)));
 }
 
 async function lockTable() {
-  const { claims, count: all } = await view({});
+  const { claims = [], count: all = 0 } = await view({ limit: CLAIMS_MAX });
   const locks = new Map();
   for (const claim of claims) {
-    const id = `${claim.name} ${claim.queued}`;
+    const id = `${claim.name} ${claim.queued} ${claim.former_name}`;
     locks.set(id, locks.get(id) ?? []).get(id).push(claim);
   }
   return [locks.size === 0 ? el("p.empty", {}, "No locks are held on keys that you may read.")

@@ -15,6 +15,7 @@
 #include "cmd/local/short_author.h"
 #include "lib/base/text.h"
 #include "lib/kv/locks.h"
+#include "lib/proto/overview.pb-c.h"
 
 static struct lock_claims claims;
 
@@ -62,6 +63,61 @@ static bool add_queued(int64_t lease)
     return is_allowed(ttl, why);
 }
 
+/* For a server that does not list the claims, such as etcd or a busy member. */
+static void read_claims(void)
+{
+    if (!add_keys(KV_LOCKS)) {
+        ctl_note("file locks are left out, because this user may not read "
+                 "them; the file .keelfs/locks lists those of a mount");
+    }
+    const char *why = "";
+    const Etcdserverpb__LeaseLeasesResponse *leases =
+        RPC_TRY(&why, lease_leases, 0);
+    bool is_complete = is_allowed(leases, why);
+    for (size_t i = 0; leases != NULL && i < leases->n_leases; i++) {
+        is_complete &= add_queued(leases->leases[i]->id);
+    }
+    if (!is_complete) {
+        ctl_note("this user may not read all leases, so locks and elections "
+                 "may be missing; run the command as root on a member");
+    }
+    lock_claims_settle(&claims);
+}
+
+/* A member knows the present names of the files, and needs no more rights than
+ * to read them. */
+static bool ask_member(void)
+{
+    const char *why = "";
+    /* This fails if the cluster does, which is then awaited only once. */
+    const void *records = RPC_TRY(&why, range, .key = data_of(KV_LOCKS_PREFIX),
+                                  .count_only = true);
+    const bool is_confined = !is_allowed(records, why);
+    const Keelfspb__ViewResponse *r =
+        session_try_bytes("/keelfspb.Page/View", BYTES_NONE,
+                          &keelfspb__view_response__descriptor, &why);
+    if (r == NULL) {
+        return false;
+    }
+    if (is_confined) {
+        ctl_note("locks on keys that this user may not read are left out");
+    }
+    claims.count = r->n_claims;
+    claims.all = arena_new(&claims.arena, r->n_claims + 1, sizeof *claims.all);
+    for (size_t i = 0; i < r->n_claims; i++) {
+        const Keelfspb__LockClaim *c = r->claims[i];
+        claims.all[i] =
+            (struct lock_claim){.name = bytes_in(c->name),
+                                .author = bytes_in(c->author_record),
+                                .kind = c->kind,
+                                .is_held = c->holds != 0,
+                                .has_former_name = c->former_name != 0,
+                                .lease = c->lease,
+                                .pid = c->pid};
+    }
+    return true;
+}
+
 /* The cluster does not know that a holder is paused or killed, and may be out
  * of reach meanwhile. So this machine's are named first, on standard error. */
 static void warn_of_local_holders(void)
@@ -93,6 +149,10 @@ static void show(const struct lock_claim *c, struct listing *table)
     buf_printf(&lease, "%" PRIx64, c->lease);
     result_open_object(NULL);
     result_text("name", buf_text(&name));
+    if (c->has_former_name) {
+        result_bool("former_name", true);
+        buf_puts(&name, " (former name)");
+    }
     result_text("kind", c->kind);
     result_text("state", state);
     result_text("machine", buf_text(&machine));
@@ -120,22 +180,9 @@ int ctl_locks(const struct args *a)
         warn_of_local_holders();
     }
     session_begin(a);
-    if (!add_keys(KV_LOCKS)) {
-        ctl_note("file locks are left out, because this user may not read "
-                 "them; the file .keelfs/locks lists those of a mount");
+    if (!ask_member()) {
+        read_claims();
     }
-    const char *why = "";
-    const Etcdserverpb__LeaseLeasesResponse *leases =
-        RPC_TRY(&why, lease_leases, 0);
-    bool is_complete = is_allowed(leases, why);
-    for (size_t i = 0; leases != NULL && i < leases->n_leases; i++) {
-        is_complete &= add_queued(leases->leases[i]->id);
-    }
-    if (!is_complete) {
-        ctl_note("this user may not read all leases, so locks and elections "
-                 "may be missing; run the command as root on a member");
-    }
-    lock_claims_settle(&claims);
     result_open_array("locks");
     for (size_t i = 0; i < claims.count; i++) {
         show(&claims.all[i], &table);

@@ -306,9 +306,20 @@ def each_holder_of_a_lock_is_listed_under_its_own_machine(base):
             expect_equal(claims(), [("/app/far", "flock", "holds", host, pid), ("/app/near", "flock", "holds", "s1", pid),
                                     ("queue", "lock", "holds", host, None), ("queue", "lock", "waits", host, None)])
             site.add_users()
-            confined = remote.run("--endpoints", site.server.endpoint, *APP, "locks")
-            expect(confined.returncode == 0 and "may be missing" in confined.stderr and "queue" not in confined.stdout, confined)
+            confined = remote.run("--endpoints", site.server.endpoint, *APP, "locks", "-w", "json", check=True)
+            expect_equal([c["name"] for c in json.loads(confined.stdout)["locks"]], ["/app/far", "/app/near"], "a user's locks")
+            expect("are left out" in confined.stderr, confined)
             site.run("auth", "disable")
+
+            def names():
+                return [(c["name"], "former_name" in c) for c in json.loads(site.run("locks", "-w", "json"))["locks"]][:2]
+
+            os.rename(site.own + "/app/far", site.own + "/app/far.1")
+            site.run("put", "/app/far", "another file")
+            os.rename(site.own + "/app/near", site.own + "/moved")
+            expect_equal(names(), [("/app/far.1", False), ("/moved", False)], "after the renames")
+            os.unlink(site.own + "/moved")
+            expect_equal(names(), [("/app/far.1", False), ("/app/near", True)], "after the removal")
 
 
 @test(limit=120)

@@ -1,0 +1,130 @@
+#include "cmd/server/deployment_view.h"
+
+#include "admin/status/deployment.h"
+#include "lib/base/json_writer.h"
+#include "lib/base/text.h"
+#include "lib/kv/author.h"
+#include "lib/proto/wire.h"
+
+#define VALUE_MAX (1 << 20) /* bytes that are read of a single key */
+
+static void add_author(struct json_writer *w, struct bytes author)
+{
+    scoped_buf text = {0};
+    kv_author_text(author, &text);
+    json_add_text(w, "author", buf_bytes(&text));
+}
+
+static enum status read_keys(void *arg, struct kv_range_spec spec,
+                             struct arena *arena, struct inventory_keys *ret,
+                             struct fault *reterr)
+{
+    struct kv_range_result r;
+    int64_t revision = 0;
+    (void)reterr;
+    spec.value_max = spec.keys.end.size == 0 ? VALUE_MAX : 0;
+    const enum status st = api_view_range(arg, spec, &r, &revision);
+    struct kv_item *items = arena_new(arena, r.items_count + 1, sizeof *items);
+    for (size_t i = 0; i < r.items_count; i++) {
+        items[i] = r.items[i];
+        items[i].key = arena_copy(arena, items[i].key);
+        items[i].value = arena_copy(arena, items[i].value);
+        items[i].author = arena_copy(arena, items[i].author);
+        items[i].attrs = BYTES_NONE;
+    }
+    *ret = (struct inventory_keys){items, r.items_count, r.more, revision};
+    return st;
+}
+
+static void open_release(struct json_writer *w, const char *name,
+                         const char *id, const struct kv_item *item)
+{
+    json_open_object(w, name);
+    json_add_optional(w, "id", id);
+    json_add_int(w, "time", item->mtime_ns);
+    add_author(w, item->author);
+}
+
+static void add_pointer(struct json_writer *w, const char *name,
+                        const struct deployment_pointer *p)
+{
+    if (p->item != NULL) {
+        open_release(w, name, p->id, p->item);
+        json_close(w);
+    }
+}
+
+static void add_machine(struct json_writer *w, const struct deployment *d,
+                        size_t index)
+{
+    const struct fleet_machine *m = &d->fleet.machines[index];
+    json_open_object(w, NULL);
+    json_add_optional(w, "name", m->name);
+    json_add_optional(w, "release", m->report.release);
+    json_add_optional(w, "condition", deployment_condition(d, index));
+    json_add_int(w, "time", m->time_ns);
+    json_add_optional(w, "error", m->report.error);
+    json_add_optional(w, "unhealthy", m->report.unhealthy);
+    json_add_optional(w, "drift", m->report.drift);
+    json_close(w);
+}
+
+static void add_deployment(struct json_writer *w, const struct deployment *d)
+{
+    add_pointer(w, "stable", &d->stable);
+    add_pointer(w, "trial", &d->trial);
+    add_pointer(w, "failed", &d->failed);
+    json_add_optional(w, "failure", d->failure);
+    json_add_uint(w, "machines_on_trial", d->machines_on_trial);
+    json_open_array(w, "releases");
+    for (size_t i = 0; i < d->releases_count; i++) {
+        const struct stored_release *r = &d->releases[i];
+        open_release(w, NULL, r->id, r->item);
+        json_add_uint(w, "bytes", r->item->value_size);
+        json_add_bool(w, "deployed", r->item->version > 1);
+        json_add_optional(w, "message", d->messages[i]);
+        json_close(w);
+    }
+    json_close(w);
+    json_open_array(w, "machines");
+    for (size_t i = 0; i < d->fleet.count; i++) {
+        add_machine(w, d, i);
+    }
+}
+
+static enum status write_deployment(struct api_view *v,
+                                    struct overview_cache *cache,
+                                    const char *service, struct json_writer *w)
+{
+    const struct inventory keys = {service, read_keys, v};
+    struct deployment d;
+    scoped_arena arena = {0};
+    api_view_announce(v, inventory_folder(keys, &arena, ""));
+    const enum status st = deployment_read(keys, &d, NULL);
+    if (st == ST_OK) {
+        /* Only root may see the cluster's machines. */
+        const struct overview *o = cache != NULL && api_view_is_root(v)
+                                       ? overview_cache_get(cache)
+                                       : NULL;
+        if (o != NULL) {
+            deployment_find_agents(&d, service, o);
+        }
+        add_deployment(w, &d);
+    }
+    deployment_fini(&d);
+    return st;
+}
+
+enum status deployment_view_write(struct api_view *v,
+                                  struct overview_cache *overview,
+                                  const char *service, struct buf *to)
+{
+    scoped_buf json = {0};
+    struct json_writer w = {.to = &json};
+    const enum status st = record_is_name(service)
+                               ? write_deployment(v, overview, service, &w)
+                               : ST_INVALID;
+    json_finish(&w);
+    wire_add_bytes(to, 1, buf_bytes(&json));
+    return st;
+}
