@@ -40,31 +40,46 @@ export async function isTrialRevision({ key, revision, isRemoved }) {
   return key.endsWith("/") && !isRemoved && differOnlyInTrial(await facts(key, revision - 1), await facts(key, revision));
 }
 
-// Reads the attributes of a directory's marker (cmd/share/README.md).  Returns the newest verdict of each share there,
-// and the records of the machines.  `share` is a word for a command.
-export function boardOf(marker) {
-  const [records, verdicts] = [[], new Map()];
+const unescaped = word => word.replace(/%([\dA-F]{2})/g, (_, code) => String.fromCharCode(parseInt(code, 16)));
+const shareName = word => (/^\w[\w.:@-]*$/.test(word ?? "") ? word : null);
+
+function recordOf(machine, words) {
+  const hasFailed = words[0] === "failed";
+  const files = words.slice(hasFailed ? 2 : 0).map(word => word.match(/^(held|earlier|conflict|local):(.+)/s)).filter(Boolean)
+    .map(([, kind, key]) => ({ kind, key: unescaped(key) }));
+  return { machine, hasFailed, share: hasFailed ? shareName(words[1]) : null, files, hasMore: words.at(-1) === "more" };
+}
+
+// Reads the attributes of a directory's marker (cmd/share/README.md).  Returns the board of each share there: its
+// newest verdict, the records of the machines, and its name and paths if they are known.
+export function boardsOf(marker) {
+  const boards = new Map();
   for (const [name, value] of trialRecords(marker)) {
-    const [, scope = "", machine, serial] = name.match(/^(f[\da-f]{8}\.)?(?:on\.([^@]+)(?:@.*)?|([1-9]\d*))$/s) ?? [];
+    const [isKnown, scope = "", machine, serial] = name.match(/^(f[\da-f]{8}\.)?(?:on\.([^@]+)(?:@.*)?|([1-9]\d*)|paths)$/s) ?? [];
+    if (!isKnown) {
+      continue;
+    }
+    const board = boards.set(scope, boards.get(scope) ?? { records: [], paths: [marker.key] }).get(scope);
     const words = value.split(" ");
     if (machine) {
-      const hasFailed = name.includes("@") && words[0] === "failed";
-      const share = hasFailed && /^\w[\w.:@-]*$/.test(words[1] ?? "") ? shellWord(words[1]) : null;
-      records.push({ machine, hasFailed, share, isPackaged: words.includes("packaged") });
-    } else if (serial && BigInt(serial) > (verdicts.get(scope)?.serial ?? 0n)) {
+      board.records.push(recordOf(machine, name.includes("@") ? words : []));
+    } else if (!serial) {
+      Object.assign(board, { name: shareName(words[0]), paths: words.slice(1).map(unescaped) });
+    } else if (BigInt(serial) > (board.verdict?.serial ?? 0n)) {
       const [outcome, judge = "", , , , revision] = words;
-      verdicts.set(scope, { serial: BigInt(serial), outcome, machine: judge, revision, isEdit: words.length > 2 && words.at(-1) === "edit" });
+      board.verdict = { serial: BigInt(serial), outcome, machine: judge, revision, isEdit: words.length > 2 && words.at(-1) === "edit" };
     }
   }
-  return { records, verdicts: [...verdicts.values()] };
+  return [...boards.values()];
 }
 
 // Describes the unpublished edits that a directory's marker reports, like cmd/history/unpublished_edits.c.
 function unpublishedEdits(marker) {
-  const { records, verdicts } = boardOf(marker);
+  const boards = boardsOf(marker);
+  const [records, verdicts] = [boards.flatMap(board => board.records), boards.map(board => board.verdict).filter(Boolean)];
   const edit = machine => `An edit of the share in ${nameOf(marker.key)} on ${nameOf(machine)}`;
   return [...records.filter(record => record.hasFailed).map(({ machine, share }) =>
-    `${edit(machine)} has failed, and is not in the history. Correct the file there, or run 'keelfs share ${share ?? "NAME"} --reset' there.`),
+    `${edit(machine)} has failed, and is not in the history. Correct the file there, or run 'keelfs share ${shellWord(share ?? "NAME")} --reset' there.`),
   ...verdicts.filter(({ outcome, isEdit }) => outcome === "trying" && isEdit).map(({ machine }) => `${edit(machine)} is being tried, and is not in the history.`)];
 }
 

@@ -22,6 +22,7 @@
  */
 #define RECORDS_MAX  100
 #define FAILURES_MAX 120
+#define RECORD_SIZE  400 /* beyond this, no names of files are added */
 
 void board_init(struct board *b, const char *directory, const char *file,
                 const char *machine)
@@ -137,6 +138,20 @@ static void format_record(const struct machine_record *r, const char *share,
     if (r->packaged.count > 0) {
         buf_puts(to, to->size > 0 ? " " PACKAGED : PACKAGED);
         put_versions(to, &r->packaged);
+    }
+}
+
+static void put_files(struct buf *to, const char *files)
+{
+    while (files[0] != '\0') {
+        const size_t size = strcspn(files, " ");
+        buf_puts(to, to->size > 0 ? " " : "");
+        if (to->size + size > RECORD_SIZE) {
+            buf_puts(to, "more");
+            return;
+        }
+        buf_printf(to, "%.*s", (int)size, files);
+        files += size + (files[size] != '\0');
     }
 }
 
@@ -270,12 +285,13 @@ int board_read(struct board *b)
 }
 
 int board_tell(struct board *b, const struct machine_record *record,
-               const char *share)
+               const char *share, const char *files)
 {
     scoped_buf name = {0}, value = {0};
     bool is_there = false;
     if (record != NULL) {
         format_record(record, share, &value);
+        put_files(&value, files);
         buf_printf(&name, "%s" KV_TRIAL_MACHINE "%s", b->prefix, b->machine);
     }
     if (value.size > 0) {
@@ -313,6 +329,22 @@ int board_tell(struct board *b, const struct machine_record *record,
         add_name(&b->own, buf_text(&name));
     }
     return 0;
+}
+
+int board_describe(const struct board *b, const char *paths)
+{
+    char name[XATTR_NAME_MAX], old[VALUE_SIZE];
+    scoped_place home = open_home(b);
+    if (home.directory < 0) {
+        return errno;
+    }
+    (void)snprintf(name, sizeof name, "%spaths", b->prefix);
+    const bool is_there =
+        get(home.directory, name, old) == 0 && strcmp(old, paths) == 0;
+    return is_there ||
+                   fsetxattr(home.directory, name, paths, strlen(paths), 0) == 0
+               ? 0
+               : errno;
 }
 
 void board_drop_failures(const struct board *b)

@@ -42,9 +42,12 @@ int board_replace(const struct board *b, const struct verdict *v);
 void board_begin(struct board *b);
 
 /* Stores this machine's record, unless it is there. NULL removes it. `share` is
- * the share's name on this machine. */
+ * the share's name on this machine. The words of `files` follow, as far as they
+ * fit (summary.h). */
 int board_tell(struct board *b, const struct machine_record *record,
-               const char *share);
+               const char *share, const char *files);
+/* Stores the share's name and paths (summary.h), unless they are there. */
+int board_describe(const struct board *b, const char *paths);
 /* Removes the records of other machines' failures. Those machines write them
  * again if they still exist. */
 void board_drop_failures(const struct board *b);

@@ -18,6 +18,7 @@
 #include "cmd/share/roots.h"
 #include "cmd/share/stage.h"
 #include "cmd/share/state.h"
+#include "cmd/share/summary.h"
 #include "lib/base/clock.h"
 #include "lib/base/file.h"
 #include "lib/base/text.h"
@@ -130,9 +131,17 @@ static void tell(struct share_world *w, const struct machine_record *record)
 {
     struct runner *r = runner_of(w);
     struct board *b = &r->source.board;
-    const int error = r->refused_ns == 0 && !b->is_unsupported
-                          ? board_tell(b, record, r->settings.name)
-                          : 0;
+    scoped_buf files = {0}, paths = {0};
+    if (r->refused_ns != 0 || b->is_unsupported) {
+        return;
+    }
+    summary_put_files(&files, w, &r->source);
+    const int error = board_tell(b, record, r->settings.name, buf_text(&files));
+    /* Only once, because machines may disagree. Nothing depends on it. */
+    if (error == 0 && record != NULL && !r->has_described) {
+        summary_put_paths(&paths, r->settings.name, &r->source);
+        r->has_described = board_describe(b, buf_text(&paths)) != ENOENT;
+    }
     if (error != 0 && error != ENOENT) {
         note_write(r, error);
     }

@@ -30,6 +30,7 @@ struct runner {
     int64_t beat_ns;      /* when to renew it */
     /* The last time at which the board has refused this machine, or 0. */
     int64_t refused_ns;
+    bool has_described; /* the board has been given the share's paths */
 
     /* The first failure of this round; ST_OK if there was none. */
     enum status failure;

@@ -171,7 +171,7 @@ static void withdraw(const struct share_settings *s)
     runner_init(&runner, s);
     if (records_exist(&runner.records) && runner_open(&runner, NULL) == ST_OK &&
         board_read(b) == 0) {
-        (void)board_tell(b, NULL, s->name);
+        (void)board_tell(b, NULL, s->name, "");
     }
 }
 
