@@ -9,14 +9,17 @@ import os
 import select
 import signal
 import socket
+import subprocess
 import threading
 import time
 from collections.abc import Iterator
 
-from harness import deployed, remote, rig, tap, trial_examples
+from harness import deployed, h2, remote, rig, tap, trial_examples
 from harness.browser import ENTER, Browser
+from harness.change_examples import shell
 from harness.joined import machines
 from harness.ports import free_ports
+from harness.shares import Share
 from harness.tap import expect, expect_equal, test
 from ui_changes_test import mounted
 from ui_link_test import Command
@@ -122,6 +125,11 @@ def signing_out_revokes_one_token_on_all_members(b: Browser, s: Server) -> None:
             expect_equal(read_status(member, token), 401, "the revoked token")
 
 
+def listed_locks(s: Server, *flags: str) -> list[tuple[str, bool]]:
+    listed = json.loads(remote.run("--endpoints", s.url, *flags, "locks", "-w", "json", check=True).stdout)["locks"]
+    return [(claim["lease"], claim["state"] == "holds") for claim in listed]
+
+
 @test(limit=60)
 def nested_locks_are_listed_as_they_are_granted(b: Browser, s: Server) -> None:
     with contextlib.closing(Server(rig.directory())) as own:
@@ -129,15 +137,59 @@ def nested_locks_are_listed_as_they_are_granted(b: Browser, s: Server) -> None:
             own.ask("lease/grant", TTL=600, ID=number)
             own.ask("kv/put", key=coded("%s/%d" % (name, number)), lease=number)
         wanted = [("4", True), ("6", False), ("5", True), ("2", False), ("3", True), ("1", True)]
-        listed = json.loads(remote.run("--endpoints", own.url, "locks", "-w", "json").stdout)["locks"]
-        expect_equal([(claim["lease"], claim["state"] == "holds") for claim in listed], wanted, "the command")
+        expect_equal(listed_locks(own), wanted, "the command")
         add_users(own, "/j/")
         for user, claims in (("root", wanted), ("app", wanted[3:])):
-            view = json.loads(json.loads(own.http("POST", "/v3/page/view", "{}", Authorization=log_in(own, user))[2])["json"])
-            expect_equal([(claim["lease"], claim["holds"]) for claim in view["claims"]], claims, user)
+            view = json.loads(own.http("POST", "/v3/page/view", "{}", Authorization=log_in(own, user))[2])
+            expect_equal([(claim["lease"], "holds" in claim) for claim in view["claims"]], claims, user)
+            expect_equal(listed_locks(own, "--user=%s:pw" % user), claims, "the command of " + user)
         for body, token, status in (("{}", "", 400), ('{"service": "web"}', log_in(own, "app"), 403),
                                     ('{"service": "../x"}', log_in(own, "root"), 400)):
             expect_equal(own.http("POST", "/v3/page/view", body, Authorization=token)[0], status, body)
+
+
+@test(limit=60)
+def at_most_eight_views_of_the_locks_run_at_once(b: Browser, s: Server) -> None:
+    with contextlib.closing(Server(rig.directory())) as own, contextlib.closing(h2.Connection(own.port).greet()) as connection:
+        own.ask("lease/grant", TTL=600, ID=7)
+        own.ask("kv/put", key=coded("/job/7"), lease=7)
+        for streams in range(1, 41, 2), range(41, 81, 2):  # the second round finds the room that the first has freed
+            connection.send(b"".join(h2.call(stream, "/keelfspb.Page/View", b"") for stream in streams))
+            ended, answered = set(), set()
+            while len(ended) < len(streams):
+                kind, flags, stream, payload = connection.read()
+                if kind == h2.DATA and b"/job/7" in payload:
+                    answered.add(stream)
+                if kind in (h2.DATA, h2.HEADERS) and flags & h2.END_STREAM:
+                    ended.add(stream)
+            expect_equal(sorted(answered), list(streams[:8]), "the views that were answered")
+
+
+@test(limit=60)
+def the_access_log_has_the_range_of_a_view(b: Browser, s: Server) -> None:
+    log = rig.directory() + "/access"
+    with contextlib.closing(Server(rig.directory(), "--access-log", log)) as own:
+        own.ask("page/view")
+        own.ask("page/view", service="web")
+        own.process.terminate()
+        own.process.wait()
+    with open(log) as lines:
+        ranges = [(one["key"], one["end"]) for one in map(json.loads, lines) if one.get("call") == "Page/View"]
+    expect_equal(ranges, [("\0keelfs/locks/", "\0keelfs/locks0"), ("/deploy/web/", "/deploy/web0")])
+
+
+@test(limit=60)
+def a_later_stable_release_supersedes_a_failed_deployment(b: Browser, s: Server) -> None:
+    def is_shown() -> list[bool]:
+        status = remote.run("--endpoints", own.url, "deploy", "web", "--status")
+        return ["the reload says no" in text for text in (own.ask("page/view", service="web")["json"], status.stdout)]
+
+    with contextlib.closing(Server(rig.directory())) as own:
+        own.put("/deploy/web/stable", "ab" * 32 + "\n")
+        own.put("/deploy/web/attempt", "attempt: %s\nrelease: %s\nerror: the reload says no\n" % ("0" * 16, "cd" * 32))
+        expect_equal(is_shown(), [True, True], "the failure")
+        own.put("/deploy/web/stable", "ef" * 32 + "\n")  # by a deployer that leaves the key `attempt`
+        expect_equal(is_shown(), [False, False], "the failure after a success")
 
 
 @test(limit=180, soak=SLOW_BROWSER)
@@ -261,6 +313,38 @@ def locks_follow_their_holders_beside_many_leases(b: Browser, s: Server) -> None
         tap.wait_until(lambda: rows(b, cells) == claims[1:], 10, "the next holder")
 
 
+@test(limit=180, soak=SLOW_BROWSER)
+def file_locks_follow_a_killed_holder_and_a_rename_and_nested_locks_wait(b: Browser, s: Server) -> None:
+    def shows(*wanted: str) -> None:
+        tap.wait_until(lambda: rows(b, "[aria-label='Locks and elections'] tbody tr") == list(wanted), 15, str(wanted), 0.2)
+
+    def lock(mount: str) -> tuple[subprocess.Popen, str]:
+        process = stack.enter_context(subprocess.Popen(["flock", "--no-fork", mount + "/job", "sleep", "infinity"]))
+        stack.callback(process.kill)
+        return process, "process %d on default (exclusive flock)" % process.pid
+
+    rig.need_fuse()
+    with contextlib.closing(Server(rig.directory(), mounts=("a", "b"))) as own, contextlib.ExitStack() as stack:
+        b.open(own.url + "/ui/#/leases")
+        b.sees("No locks are held")
+        holder, first = lock(own.mounts[0])
+        shows("/job %s none" % first)
+        waiter, second = lock(own.mounts[1])
+        shows("/job %s %s" % (first, second))
+        holder.kill()
+        shows("/job %s none" % second)
+        os.rename(own.mounts[0] + "/job", own.mounts[0] + "/renamed")
+        shows("/renamed %s none" % second)
+        os.unlink(own.mounts[0] + "/renamed")
+        shows("/job (former name) %s none" % second)
+        waiter.kill()
+        for number, name in enumerate(("/j/db/vacuum", "/j/db", "/app", "/app/migrate"), 1):
+            own.ask("lease/grant", TTL=600, ID=number)
+            own.ask("kv/put", key=coded("%s/%d" % (name, number)), lease=number)
+        shows("/app 127.0.0.1, lease 3 none", "/app/migrate 127.0.0.1, lease 4 none",
+              "/j/db an older lock below this name 127.0.0.1, lease 2", "/j/db/vacuum 127.0.0.1, lease 1 none")
+
+
 def report(machine, text: str) -> None:
     """Stands in for keelfs-report.service."""
     os.makedirs(machine.root + "/run/keelfs-report", exist_ok=True)
@@ -295,7 +379,7 @@ def agents_and_shares_have_the_state_that_their_machines_report(b: Browser, s: S
     for m in ms:
         n1.run("put", "/deploy/app/machines/" + m.name, "state: idle\nrelease: original\nconfirmed: original\nstep: 0\n")
     os.makedirs(n1.mount + "/etc/nginx")
-    trial_examples.report(n1.mount + "/etc/nginx", {"3": b"good n1 1 2 3 44 0 -", "on.n1@0123": b"failed nginx 01", "on.n2": b""})
+    trial_examples.report(n1.mount + "/etc/nginx", {"3": b"good n1 1 2 3 44 0 -", "on.n1@0123": b"failed nginx 01 held:/etc/nginx/a", "on.n2": b""})
 
     def agree(*wanted: str) -> None:
         tap.wait_until(lambda: rows(b, "[aria-label=Machines] .health") == list(wanted), 90, str(wanted), 0.3)
@@ -313,10 +397,52 @@ def agents_and_shares_have_the_state_that_their_machines_report(b: Browser, s: S
         n3.stop()
         agree("ok", "failing", "not reported")
         b.click("Shares")
-        b.sees("Shared in /etc/nginx/", "Revision 44 passed on n1", "a local edit that has failed", "in conflict",
+        b.sees("Shared in /etc/nginx/", "Revision 44 passed on n1", "an edit that is held back", "in conflict",
                "keelfs share nginx --publish", "not reported", limit=20)
     for m in n1, n2:
         m.stop()
+
+
+@test(limit=400, soak=SLOW_BROWSER)
+def a_share_has_its_paths_and_names_the_files_that_differ(b: Browser, s: Server) -> None:
+    def machine(name: str) -> Share:
+        shell("mkdir -p {0}/web/keys {0}/more; chmod 700 {0}/web/keys; cd {0};"
+              "echo 0 | tee web/conf 'web/a b' web/keys/secret more/other".format(name), base)
+        share = stack.enter_context(Share(base, root, root + "/etc/web", "%s/%s/web" % (base, name), TRIAL="yes",
+                                          DIRECTORY2="%s/%s/more" % (base, name), SOURCE2=root + "/etc/more"))
+        share.settle()
+        return share
+
+    def has(share: Share, text: str) -> None:
+        wanted = "%s as last recorded, the shared files%s" % (share.name, text)
+        tap.wait_until(lambda: any(row.startswith(wanted) for row in rows(b, "tbody tr")), 40, wanted, 0.3)
+
+    with mounted() as own, contextlib.ExitStack() as stack:
+        base, root = rig.directory(), own.mounts[0]
+        one, two = machine("one"), machine("two")
+        b.open(own.url + "/ui/#/shares")
+        b.sees("Shared in /etc/web/, /etc/more/", one.name, two.name)
+        shell("echo typo >conf", one.directory)
+        has(one, ", except an edit that is held back: /etc/web/conf Correct it, or take it back: keelfs share web --reset")
+        has(two, " –")
+        one.order("reset")
+        shell("echo typo2 >etc/web/conf", root)
+        b.sees("an earlier version, as the shared one has failed:", "keelfs undo /etc/web/", limit=40)
+        shell("echo 0 >etc/web/conf", root)
+        tap.wait_until(lambda: "except" not in b.text(), 40, "the end of the failure", 0.3)
+        two.kill()
+        edit = "echo %s | tee 'web/a b' web/keys/secret more/other"
+        shell(edit % "here", base + "/two")
+        shell(edit % "there", root + "/etc")
+        two.spawn()
+        has(two, ", except its own version, in conflict: /etc/web/a b /etc/web/keys/ /etc/more/ To take the shared files:")
+        board = b"".join(trial_examples.attributes(root + "/etc/web").values())
+        expect(b"secret" not in board and b"other" not in board, board)
+        add_users(own, "/etc/web/")
+        b.js("location.reload()")
+        sign_in(b)
+        b.sees("/etc/web/a b", "files that you may not read", "paths that you may not read")
+        expect("/etc/more" not in b.text(), b.text())
 
 
 @test(limit=180, soak=SLOW_BROWSER)
