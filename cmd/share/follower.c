@@ -338,6 +338,7 @@ static int64_t conclude_round(struct follower *f, enum round_result result)
     }
     if (!is_waiting) {
         end_order(f, d->state != SHARE_IDLE);
+        r->copies[0] = '\0'; /* or later copies would overwrite these */
     }
     report(f, is_waiting);
     const int64_t due_ns = is_waiting ? INT64_MAX : tidy_up(f);

@@ -304,13 +304,15 @@ enum status runner_read(struct runner *r, struct fault *reterr)
 
 const char *runner_copies(struct runner *r)
 {
-    const time_t now = clock_unix_s();
     char date[32] = "";
     struct tm parts;
-    if (r->copies[0] == '\0') {
+    for (time_t now = clock_unix_s(); r->copies[0] == '\0'; now++) {
         (void)strftime(date, sizeof date, RECORDS_COPIES "/%Y%m%d-%H%M%S",
                        localtime_r(&now, &parts));
-        (void)path_join(r->records.directory, date, r->copies);
+        if (!file_exists(r->records.directory, date)) {
+            (void)path_join(r->records.directory, date, r->copies);
+            break;
+        }
     }
     fields_set(&r->details, "copies", r->copies);
     return r->copies;

@@ -407,6 +407,12 @@ def a_received_edit_replaces_a_packages_rewrite_that_it_cannot_be_merged_with(ba
         merged = {**theirs, "conf": b"packaged\n2\n3\n4\nthere\n"}
         expect_sides(share, {**merged, "key": b"here\n"}, merged)
         expect_equal(saved(share, "rules"), [b"# Tuesday\nold\n"], "the copies")
+        run_dpkg(share, "sed -i s/Friday/Saturday/ rules")
+        share.settle("share_conflict", "share_local_change")
+        put(share.source + "/next", b"# Sunday\nnewer\n")
+        os.rename(share.source + "/next", share.source + "/rules")
+        share.settle("share_conflict")
+        expect_equal(sorted(saved(share, "rules")), [b"# Saturday\nnew\n", b"# Tuesday\nold\n"], "the copies")
 
 
 @test(limit=90)
