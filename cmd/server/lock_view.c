@@ -121,18 +121,14 @@ static enum status read_names(struct api_view *v, struct kv_keys keys,
     return api_view_range(v, spec, ret, &revision);
 }
 
-/* A directory needs no key of its own, so any key in it confirms its name. */
 static enum status check_name(struct name_search *s, struct lock_claim *c)
 {
-    const bool is_directory = c->name.data[c->name.size - 1] == '/';
-    const struct kv_keys keys = {
-        c->name, is_directory ? prefix_end(s->arena, c->name) : BYTES_NONE};
     struct kv_range_result r;
-    const enum status st = read_names(s->view, keys, 1, &r);
+    const enum status st =
+        read_names(s->view, (struct kv_keys){.key = c->name}, 1, &r);
     c->has_former_name =
         r.items_count == 0 ||
-        (!is_directory &&
-         kv_lock_file_number(r.items[0].ino, r.items[0].attrs) != c->file);
+        kv_lock_file_number(r.items[0].ino, r.items[0].attrs) != c->file;
     if (c->has_former_name && find_moved(s, c->file) == NULL) {
         struct moved_file *f = arena_get_zeroed(s->arena, sizeof *f);
         f->number = c->file;
@@ -175,7 +171,7 @@ static enum status search(struct name_search *s, struct kv_keys keys,
 /* Most files are renamed within their directory. */
 static enum status search_beside(struct name_search *s, struct bytes name)
 {
-    struct bytes directory = {name.data, name.size - 1};
+    struct bytes directory = name;
     while (directory.size > 0 && directory.data[directory.size - 1] != '/') {
         directory.size--;
     }
