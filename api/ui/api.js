@@ -203,6 +203,7 @@ export async function range(from, end, { signal, isSmall, ...options } = {}) {
     lease: kv.lease || "0",
     size: Number(response.extras?.[i]?.value_size || 0),
     time: response.extras?.[i]?.mtime_ns,
+    wasMoved: !!response.extras?.[i]?.written_ns,
     author: response.authors?.[i]?.text ?? "",
     sum: response.extras?.[i]?.value_sum ?? 0,
     attrs: decode(response.extras?.[i]?.attrs),

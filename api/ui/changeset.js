@@ -150,11 +150,15 @@ export const versionBefore = ({ first }) => (creates(first) ? null : first.previ
 // True if only `source.before` can tell a new name from an exchange.
 export const mayHideExchange = ({ first }) => mayReplace(first) && !first.isAlong && !first.partner && !first.previous;
 
+// True if a rename brought the file from outside the list.  That counts even with equal contents, unless its author
+// had also written the source, as a program does that saves through a temporary file.
+export const isMovedIn = ({ last }, prefix) => !isDeletion(last) && !!last.otherName && !last.otherName.startsWith(prefix);
+
 // The files on which the changeset had a net effect, in key order.
 export const netFiles = (set, prefix, named) => [...set.files.values()].filter(file => {
   const [old, now] = [versionBefore(file), file.last];
   return isDeletion(now) ? old !== null && (!old || old.lease === "0" || now.isAlong || file.key === named)
-    : (file.progress !== "unwritten" && !hasBursts(now)) || (now.otherName && !now.otherName.startsWith(prefix)) ||
+    : (file.progress !== "unwritten" && !hasBursts(now)) || (isMovedIn(file, prefix) && !now.source.renamesOwnFile) ||
       !old || old.size !== now.size || old.sum !== now.sum || !hasSameAttributes(old, now);
 }).sort((a, b) => (a.key < b.key ? -1 : 1));
 

@@ -19,6 +19,7 @@ from ui_test import SLOW_BROWSER, Rig, Server, compare_folder, rows
 tap.TESTS.clear()  # those of the imported files
 
 STEPS = 40
+SAVE_FROM_OUTSIDE = WITH_SWAP + "\"import shutil; shutil.copy('$F', '../new'); os.rename('../new', '$F')\""
 # Many of these fail, or find nothing to do. $F and $G are files, $D and $E directories, and $N is a small number.
 COMMANDS = [
     "echo $N >$F", "echo $N >>$F", "echo $N | tee $F $G", "sed -i s/1/$N/ $F", "touch $F $G", "rm $F", "rm $F $G", ": >$F",
@@ -26,9 +27,10 @@ COMMANDS = [
     "chmod 6${N}0 $F", "chmod -R o-r $D", "chown $N $F", "ln -sfn f $F", "install -m 640 $F $G", "rsync -a --delete $D/ $E",
     "echo $N >$D/.f.swp; sed -i s/2/$N/ $D/f; rm $D/.f.swp", "echo $N >$F; sleep 1.1; echo $N >$G",
     WITH_SWAP + "\"swap('$F', '$G')\"", PUBLISH + "vim f=$N g=",
+    "mv $F ../out", "cp -a $F ../out; mv ../out $G", "cp -a $F ../out; mv ../out $F", SAVE_FROM_OUTSIDE,
     "$KEELFS put /d/$F $N", "$KEELFS del /d/$F", "$KEELFS undo /d $(cat ../.keelfs/revision) --yes",
 ]
-# Clicks Undo, and returns the keys in the question, or null if the page refuses.
+# Clicks Undo, and returns the keys in the question, null if the page refuses, or "command" if it prints one instead.
 PLAN = """const button = document.querySelector(`[aria-label='Undo change ${arguments[0]}']`);
     button.click();
     return (async () => {
@@ -38,7 +40,8 @@ PLAN = """const button = document.querySelector(`[aria-label='Undo change ${argu
       const dialog = document.querySelector('dialog[open]');
       const keys = [...dialog?.querySelectorAll('.plan .key') ?? []].map(key => key.textContent).sort();
       dialog?.close();
-      return !dialog && button.closest('li').querySelector('.wrong').textContent ? null : keys;
+      const refusal = dialog ? '' : button.closest('li').querySelector('.wrong').textContent;
+      return refusal.includes('To undo it, run: keelfs undo /d/ ' + arguments[0]) ? 'command' : refusal ? null : keys;
     })()"""
 
 
@@ -46,18 +49,17 @@ def work(own: Server, folder: str, choose: random.Random) -> dict[int, str]:
     """Returns the files after each step, by revision."""
     states = {}
     shell("mkdir -p a/c b; echo 1 | tee {.,a,b,a/c}/{f,g}", folder)
-    for _ in range(STEPS):
+    for command in [SAVE_FROM_OUTSIDE, *choose.choices(COMMANDS, k=STEPS)]:
         names = dict(zip("FG", choose.sample([d + f for d in ("", "a/", "b/", "a/c/") for f in "fg"], 2)),
                      **dict(zip("DE", choose.sample(["a", "b", "a/c", "e"], 2))), N=str(choose.randint(1, 4)))
-        subprocess.run(["bash", "-c", choose.choice(COMMANDS)], cwd=folder, capture_output=True, umask=0o022,
+        subprocess.run(["bash", "-c", command], cwd=folder, capture_output=True, umask=0o022,
                        env={**os.environ, **names, "KEELFS": "%s --endpoints %s" % (os.path.abspath(rig.keelfs()), own.url)})
         states[int(shell("cat ../.keelfs/revision", folder))] = shell(LISTING, folder)
     return states
 
 
 def row_of(change: dict) -> str:
-    remarks = [" (%s %d)" % (text, change[field]) for text, field in (("may continue", "may_continue"), ("undone by", "undone_by"))
-               if change[field]]
+    remarks = [" (%s %d)" % (field.replace("_", " "), change[field]) for field in ("may_continue", "undone_by") if change[field]]
     return "%d %s%s" % (change["number"], change["description"], "".join(remarks))
 
 
@@ -94,11 +96,16 @@ def the_page_agrees_with_the_commands_after_random_work(b: Browser, s: Server) -
         try:
             tap.wait_until(lambda: page_rows(b) == wanted, 5, "the same list")
         except tap.Failure:
-            expect_equal(sorted(set(page_rows(b)) - set(wanted)), sorted(set(wanted) - set(page_rows(b))), "the page's other rows")
+            shown = set(page_rows(b))
+            expect_equal(sorted(shown - set(wanted)), sorted(set(wanted) - shown), "the page's other rows")
             raise
         plans = [(row_of(change), b.js(PLAN, change["number"]), plan_of_command(own, change))
                  for change in changes if not change["undone_by"]]
-        expect_equal([plan for plan in plans if plan[1] != plan[2]], [], "the undos on which the page and the command differ")
+        # If a file has its old contents again, the page finds nothing to undo where the command may refuse. Neither writes.
+        expect_equal([(row, page, keys) for row, page, keys in plans if page != "command" and (page or []) != (keys or [])], [],
+                     "the undos on which the page and the command differ")
+        tap.note("%d changes; the page can undo %d, refuses %d, and prints a command for the rest" % (
+            len(plans), sum(isinstance(plan[1], list) for plan in plans), sum(plan[1] is None for plan in plans)))
 
         for revision in choose.sample(sorted(states), 3):
             command = remote.run("--endpoints", own.url, "revert", "--prefix", "/d/", "--to", str(revision), "--dry-run",

@@ -379,7 +379,8 @@ def agents_and_shares_have_the_state_that_their_machines_report(b: Browser, s: S
     for m in ms:
         n1.run("put", "/deploy/app/machines/" + m.name, "state: idle\nrelease: original\nconfirmed: original\nstep: 0\n")
     os.makedirs(n1.mount + "/etc/nginx")
-    trial_examples.report(n1.mount + "/etc/nginx", {"3": b"good n1 1 2 3 44 0 -", "on.n1@0123": b"failed nginx 01 held:/etc/nginx/a", "on.n2": b""})
+    trial_examples.report(n1.mount + "/etc/nginx", {"3": b"good n1 1 2 3 44 0 -", "on.n2": b"",
+                                                    "on.n1@0123": b"failed nginx 01 held:/etc/nginx/a"})
 
     def agree(*wanted: str) -> None:
         tap.wait_until(lambda: rows(b, "[aria-label=Machines] .health") == list(wanted), 90, str(wanted), 0.3)
