@@ -1,13 +1,13 @@
 #include "cmd/ctl/wait_progress.h"
 
 #include <math.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "cmd/common/progress.h"
-#include "cmd/ctl/json_result.h"
 #include "cmd/ctl/metrics_page.h"
-#include "cmd/ctl/session.h"
+#include "cmd/ctl/session_internal.h"
 
 #define POLL_MS 500
 
@@ -72,8 +72,11 @@ void waiting_end(void)
 
 void waiting_begin_amid_output(const char *what, const char *unit)
 {
+    const char *format = args_text(session.args, "write-out");
+    const bool is_for_people =
+        strcmp(format, "simple") == 0 || strcmp(format, "table") == 0;
     struct stat out;
-    if (!result_is_wanted() && fstat(STDOUT_FILENO, &out) == 0 &&
+    if (is_for_people && fstat(STDOUT_FILENO, &out) == 0 &&
         !S_ISFIFO(out.st_mode)) {
         progress_begin(what, unit);
     }

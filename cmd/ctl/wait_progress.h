@@ -11,8 +11,9 @@ void waiting_begin(const char *what, const char *unit, const char *done,
                    const char *all);
 void waiting_end(void);
 
-/* Like progress_begin(), for a command that prints its results meanwhile. It
- * shows nothing if they may go to a pager, or are JSON, which is one line. */
+/* Like progress_begin(), for a command that prints results. It shows nothing if
+ * they go to a pipe or have a format such as JSON. A pager may be reading them,
+ * or a script under ssh -t, which mixes standard error into them. */
 void waiting_begin_amid_output(const char *what, const char *unit);
 
 #endif

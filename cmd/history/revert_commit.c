@@ -8,6 +8,7 @@
 #include "cmd/ctl/json_result.h"
 #include "cmd/ctl/print.h"
 #include "cmd/ctl/rpc.h"
+#include "cmd/ctl/wait_progress.h"
 #include "cmd/history/trial_attributes.h"
 #include "lib/base/array.h"
 #include "lib/base/plural.h"
@@ -544,7 +545,7 @@ struct revert_result revert_in_batches(struct revert_plan *plan,
                     .steps = steps_in_safe_order(plan),
                     .count_max = REVERTS_MAX,
                     .concurrent = 1};
-    progress_begin("writing", "keys");
+    waiting_begin_amid_output("writing", "keys");
     while (r.done < r.steps.count) {
         progress_moved(NULL, r.done, r.steps.count);
         const size_t transactions = count_independent(&r) / r.count_max;

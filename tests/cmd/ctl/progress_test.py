@@ -1,15 +1,17 @@
 #!/usr/bin/env python3
 """Long-running commands show their progress on a terminal, and nowhere else."""
 
+import json
 import os
 import pty
 import re
 import subprocess
 import threading
 import time
+from concurrent import futures
 
 import grpc
-from harness import rig, tap
+from harness import rig, tap, terminal
 from harness.tap import expect, expect_equal, test
 from mock import Mock, header, message
 
@@ -65,6 +67,12 @@ def slowly(pieces, pause=0.3):
     return answer
 
 
+def refuse(requests, context):
+    next(requests)
+    context.abort(grpc.StatusCode.PERMISSION_DENIED, "enough")
+    yield b""
+
+
 @test(limit=60)
 def a_snapshot_says_how_much_is_left(base):
     blobs = [message((2, 500000 * (7 - i)), (3, b"x" * 500000)) for i in range(8)]
@@ -102,6 +110,27 @@ def a_defragmentation_is_waited_for(base):
     lines = said_by("--endpoints", server.endpoint, "defrag", until=" of 9.0 MB")
     expect_line(lines, -1, r"defragmenting %s: [\d.]+ [kM]B of 9.0 MB, [\d.]+ [kM]B/s.*" % server.endpoint,
                 r".*: \d.\d MB of 9.0 MB, \d.\d MB/s, \d s left")
+    server.close()
+
+
+@test(limit=60)
+def a_script_on_a_terminal_avoids_the_line_with_a_pipe_or_json(base):
+    """Under ssh -t, standard error and standard output arrive as one stream."""
+    def slow_range(requests, _context):
+        for _ in requests:
+            time.sleep(1)
+            yield message((1, header(9)))
+
+    def shown(words):
+        script = '"$0" --endpoints %s %s' % (server.endpoint, words)
+        return terminal.shown(["sh", "-c", script, rig.keelfs()], env=ENVIRONMENT).decode()
+    server = Mock({"Range": slow_range, "Watch": refuse})
+    scripts = ("get /a -w json", "get /a -w fields", "get /a | cat", "revert /a --to 5 | cat", "undo /a 5 | cat")
+    with futures.ThreadPoolExecutor(len(scripts)) as pool:
+        texts = dict(zip(scripts, pool.map(shown, scripts)))
+    expect_equal({script: text for script, text in texts.items() if "\r" in text}, {})
+    expect_equal(json.loads(texts["get /a -w json"])["header"]["revision"], 9)
+    tap.wait_until(lambda: "waiting for the cluster" in shown("get /a"), 30, "the line for a person")
     server.close()
 
 
@@ -146,11 +175,6 @@ def a_mirrors_first_copy_counts_keys(base):
             time.sleep(0.3)
             asked.append(1)
             yield page(5 * len(asked) - 5)
-
-    def refuse(requests, context):
-        next(requests)
-        context.abort(grpc.StatusCode.PERMISSION_DENIED, "enough")
-        yield b""
     here, there = Mock({"Range": ranges, "Watch": refuse}), Mock()
     lines = said_by("--endpoints", here.endpoint, "make-mirror", there.endpoint)
     expect_line(lines, 0, r"copying: \d+ of 25 keys, \d+/s.*", r".*/s, \d s left")
