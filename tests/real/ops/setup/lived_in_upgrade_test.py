@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Upgrades the cluster of lived_in.py from the previous release and takes it back, as UPGRADE.md says, while every machine
-writes. The output is a transcript. It takes the same variables as package_test.py."""
+writes, and asks its shared nginx and HAProxy. The output is a transcript. It takes the same variables as package_test.py."""
 
 import functools
 import json
@@ -17,6 +17,48 @@ from systemd_test import boot, eventually, say
 from units_test import current_packages
 
 tap.TESTS.clear()  # those of the imported files
+
+# For each shared service: its check, its port, and the command that makes it answer with a word.
+DAEMONS = {
+    "nginx": ("nginx -t", 8080, """echo 'server { listen 8080; return 200 "%s"; }' >/etc/nginx/conf.d/word.conf"""),
+    "haproxy": ("haproxy -c -f /etc/haproxy/haproxy.cfg", 8081,
+                r"sed -i '/^frontend word/,$d' /etc/haproxy/haproxy.cfg && printf 'frontend word\n bind :8081\n"
+                r" http-request return status 200 content-type text/plain string %s\n' >>/etc/haproxy/haproxy.cfg")}
+ASKER = """while sleep 0.3; do
+    for port in %s; do curl -fsS -o /dev/null localhost:$port 2>&1 | sed "s/^/$(date +%%T) /" >>/root/outages; done
+done
+""" % " ".join(str(port) for _, port, _ in DAEMONS.values())
+# UPGRADE.md's last step of going back, without the election, which hand_over() restarts.
+BACK = "rm -f /etc/dpkg/dpkg.cfg.d/keelfs-share; systemctl try-restart keelfs-{agent,register,render,share}@'*'"
+DAEMON_PIDS = "systemctl show -P MainPID " + " ".join(DAEMONS)
+
+
+def edit_daemons(c, m):
+    for _, port, edit in DAEMONS.values():
+        say(m, edit % c.word)
+    for each in c.all:
+        for _, port, _ in DAEMONS.values():
+            eventually(each, "curl -s localhost:%d | grep -x %s" % (port, c.word), 120)
+
+
+def share_daemons(c):
+    """Returns the pids of each machine's daemons."""
+    for m in c.all:
+        say(m, "systemctl -q enable --now haproxy")
+        for name, (check, _, _) in DAEMONS.items():
+            say(m, "keelfs share %s --check '%s' --yes" % (name, check))
+    edit_daemons(c, c.n1)
+    for m in c.all:
+        m.put("/root/asker", ASKER)
+        m.run("touch /root/outages && systemd-run -q -u asker bash /root/asker")
+    return {m: m.run(DAEMON_PIDS) for m in c.all}
+
+
+def expect_no_outage(pids):
+    for m, before in pids.items():
+        m.run("systemctl is-active asker")
+        expect_equal(m.run("cat /root/outages"), "", "failed requests on " + m.name)
+        expect_equal(m.run(DAEMON_PIDS), before, "the daemons' pids on " + m.name)
 
 
 def install_packages(paths, m):
@@ -40,6 +82,7 @@ def version(m):
 
 def expect_all_well(c, known):
     c.probe()
+    edit_daemons(c, c.n2)
     for m, codes in known.items():
         m.run("keelfs status", any_status=True, say=True)
         tap.wait_until(lambda: problems(m) <= codes, 60, "a status without new problems on " + m.name, pause=3)
@@ -66,8 +109,9 @@ def roll(c, install):
         eventually(m, "keelfs status", 120)
         if m is c.n2:
             c.probe()  # with members of both releases
-    for m in c.all:  # the changelog's step
-        say(m, "systemctl restart 'keelfs-agent@*' 'keelfs-register@*'")
+            edit_daemons(c, c.n3)
+    for m in c.all:
+        say(m, "systemctl restart 'keelfs-agent@*' 'keelfs-register@*'" if before == release.PREVIOUS else BACK)
     for m in c.n1, c.standby:
         eventually(m, "keelfs status | grep -wF %s && ! keelfs status | grep -wF %s" % (version(m), before))
     await_writes(c)
@@ -81,6 +125,7 @@ def upgrade_and_go_back(base, install, previous, current):
     for m in c.all:
         start_writers(m)
     c.probe()
+    pids = share_daemons(c)
     for m in *c.all, c.standby:
         eventually(m, "keelfs status", 120)
     known = {m: problems(m) for m in (*c.all, c.standby)}
@@ -89,6 +134,7 @@ def upgrade_and_go_back(base, install, previous, current):
         tap.note("=== " + step)
         roll(c, functools.partial(install, files))
         expect_all_well(c, known)
+        expect_no_outage(pids)
         hand_over(c)
     tap.note("=== boot with what the newer release has left")
     for m in c.n3, c.web:
