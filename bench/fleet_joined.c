@@ -101,8 +101,8 @@ int connect(int fd, __CONST_SOCKADDR_ARG to, socklen_t size)
 }
 
 /* The linker's --wrap=pki_ask prescribes these symbols. */
-__typeof__(pki_ask) ask_now __asm__("__real_pki_ask");
-__typeof__(pki_ask) ask_in_turn __asm__("__wrap_pki_ask");
+typeof(pki_ask) ask_now __asm__("__real_pki_ask");
+typeof(pki_ask) ask_in_turn __asm__("__wrap_pki_ask");
 
 enum status ask_in_turn(const char *address, struct pki_request *q,
                         struct buf *response, struct fault *reterr)

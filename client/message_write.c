@@ -230,7 +230,7 @@ static MUST_USE enum status check_op(const struct kv_op *op, unsigned depth,
     case KV_OP_MOVE:
         return plain ? ST_UNSUPPORTED : ST_OK;
     }
-    unreachable("no such operation");
+    must_not_reach("no such operation");
 }
 
 enum status message_check_txn(const struct kv_txn_spec *spec, unsigned depth,

@@ -122,7 +122,7 @@ long any_syscall(long number, long a, long b, long c, long d, long e,
 __attribute__((visibility("default"))) long
 any_syscall(long number, long a, long b, long c, long d, long e, long f)
 {
-    static _Thread_local union {
+    static thread_local union {
         void *symbol;
         long (*call)(long number, ...);
     } next;

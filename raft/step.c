@@ -74,7 +74,7 @@ static MUST_USE enum status step_by_role(struct raft *r,
     case RAFT_LEADER:
         return raft_step_leader(r, m);
     }
-    unreachable("four roles");
+    must_not_reach("four roles");
 }
 
 enum status raft_dispatch(struct raft *r, const struct raft_message *m)

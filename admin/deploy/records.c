@@ -19,8 +19,8 @@ static const struct {
     size_t offset, size;
 } texts[] = {TEXT(install), TEXT(drift), TEXT(unhealthy),
              TEXT(plan),    TEXT(ports), TEXT(answers)};
-_Static_assert(sizeof(struct report) + 256 <= REPORT_SIZE_MAX,
-               "a report must fit with the names of its lines");
+static_assert(sizeof(struct report) + 256 <= REPORT_SIZE_MAX,
+              "a report must fit with the names of its lines");
 
 /* Removes the text up to the next separator from *rest, and returns it. */
 static struct bytes split(struct bytes *rest, char separator)

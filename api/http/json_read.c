@@ -162,7 +162,7 @@ static bool number_of(const ProtobufCFieldDescriptor *f,
     case PROTOBUF_C_TYPE_ENUM:
         return negative ? (int64_t)*ret >= INT32_MIN : *ret <= INT32_MAX;
     default:
-        unreachable("unexpected field type in a JSON request");
+        must_not_reach("unexpected field type in a JSON request");
     }
 }
 

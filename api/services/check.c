@@ -49,7 +49,7 @@ static struct api_error check_op(const struct kv_op *op, size_t ops_max)
                    : op->move.to.size == 0 ? api_error_of(ST_EMPTY_KEY)
                                            : nothing;
     }
-    unreachable("an operation");
+    must_not_reach("an operation");
 }
 
 static struct api_error check_ops(const struct kv_op *ops, size_t count,

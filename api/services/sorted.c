@@ -99,7 +99,7 @@ static int64_t rank_of(struct api_sorted *s, const struct kv_item *i)
     case KV_SORT_VALUE:
         return rank_of_value(i->value);
     }
-    unreachable("the store has refused it");
+    must_not_reach("the store has refused it");
 }
 
 static bool is_before(const struct api_sorted *s, const struct entry *a,

@@ -34,7 +34,7 @@ static void run(void *arg)
                         &v->response);
     v->state = VIEW_DONE;
     fiber_wait();
-    unreachable("a finished view was resumed");
+    must_not_reach("a finished view was resumed");
 }
 
 static enum status await(struct api_view *v, enum view_state state)

@@ -22,7 +22,7 @@
 /* Runs the child process, which exits when its socket is closed. It ignores the
  * signals that a service manager sends to a whole unit, and resets the others
  * so that the mount's signal handlers do not run in it. */
-static _Noreturn void run_child(const struct cache_writer *w, int socket)
+[[noreturn]] static void run_child(const struct cache_writer *w, int socket)
 {
     for (int s = 1; s < SIGRTMIN; s++) {
         const bool is_ignored =

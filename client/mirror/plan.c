@@ -394,7 +394,7 @@ static enum status run(struct planning *p, const struct kv_op *op)
     case KV_OP_MOVE:
         return op->move.link ? ST_UNSUPPORTED : move(p, &op->move);
     }
-    unreachable("no such operation");
+    must_not_reach("no such operation");
 }
 
 /* Evaluates the compares, and records the chosen branch in a new element of
@@ -688,7 +688,7 @@ static bool build_op_result(struct result_builder *a, const struct kv_op *op,
         return build_txn_result(a, txn);
     }
     }
-    unreachable("no such operation");
+    must_not_reach("no such operation");
 }
 
 static bool build_txn_result(struct result_builder *a,

@@ -69,7 +69,7 @@ static bool redirect(int from, int to)
     return from == 0 || (from > 0 && dup2(from, to) == to);
 }
 
-static _Noreturn void run(const struct child *c, pid_t parent)
+[[noreturn]] static void run(const struct child *c, pid_t parent)
 {
     const char *program = c->program != NULL ? c->program : c->words[0];
     if (c->orphan_signal != 0 &&

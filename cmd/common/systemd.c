@@ -123,7 +123,7 @@ static void send_once(const char *line)
 
 bool notify_with_fd(const char *text, int fd)
 {
-    _Alignas(struct cmsghdr) char space[CMSG_SPACE(sizeof fd)] = {0};
+    alignas(struct cmsghdr) char space[CMSG_SPACE(sizeof fd)] = {0};
     struct notify *n = connect_to_manager();
     if (n == NULL) {
         return false;

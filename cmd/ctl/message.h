@@ -36,7 +36,7 @@ void ctl_explain(const char *message);
 void ctl_expect_error(const char *text, void (*explain)(struct advice *ret));
 
 /* Like ctl_error(), and exits. */
-_Noreturn void ctl_fail(int exit_status, const char *format, ...)
+[[noreturn]] void ctl_fail(int exit_status, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 /* Ends the process with the fault's message unless the status is ST_OK. */
 void ctl_check(enum status st, const struct fault *why);

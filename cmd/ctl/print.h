@@ -20,7 +20,7 @@ enum form { FORM_SIMPLE, FORM_FIELDS, FORM_JSON, FORM_PROTOBUF, FORM_TABLE };
 enum form print_form(const struct args *a);
 /* Ends the process with an error such as "table not supported as output
  * format". */
-_Noreturn void print_unsupported(const struct args *a);
+[[noreturn]] void print_unsupported(const struct args *a);
 
 /* Prints the message and returns true if the format is json or protobuf.
  * Returns false for simple and fields, which the caller prints. The format

@@ -84,7 +84,7 @@ struct session_error {
 /* Returns why the last request failed. */
 struct session_error session_error(void);
 /* Ends the process as after a request that has timed out. */
-_Noreturn void session_fail_timeout(void);
+[[noreturn]] void session_fail_timeout(void);
 
 /* Returns the header's revision. Ends the process if the header has none. */
 int64_t session_revision(const Etcdserverpb__ResponseHeader *header);

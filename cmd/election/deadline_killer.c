@@ -52,7 +52,8 @@ static void kill_hung_fence(const struct elected_unit *u, struct pollfd *fence)
     }
 }
 
-static _Noreturn void watch(struct elected_unit *u, int caller_fd, int fence_fd)
+[[noreturn]] static void watch(struct elected_unit *u, int caller_fd,
+                               int fence_fd)
 {
     struct pollfd caller = {.fd = caller_fd, .events = POLLIN};
     struct pollfd fence = {.fd = fence_fd, .events = POLLIN};

@@ -133,7 +133,7 @@ static bool restore_output(const struct earlier *e)
 }
 
 /* Nothing is guessed, because the name is also that of an election's lock. */
-static _Noreturn void refuse_service(struct instance *i)
+[[noreturn]] static void refuse_service(struct instance *i)
 {
     scoped_buf text = {0};
     struct units found;

@@ -157,7 +157,7 @@ void instance_open(struct instance *i, const struct args *a)
     }
 }
 
-static _Noreturn void fail_with_usage(const struct kind *k)
+[[noreturn]] static void fail_with_usage(const struct kind *k)
 {
     ctl_fail(CTL_BAD_ARGS, "usage: keelfs enable %s %s", k->word, k->usage);
 }

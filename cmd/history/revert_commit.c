@@ -262,9 +262,9 @@ static void add_step(struct steps *s, struct revert_entry *e, bool closes)
     s->list[s->count++] = (struct step){e, closes};
 }
 
-static _Noreturn void refuse_value(const struct revert_plan *plan,
-                                   const struct revert_entry *e,
-                                   const char *why, const char *state)
+[[noreturn]] static void refuse_value(const struct revert_plan *plan,
+                                      const struct revert_entry *e,
+                                      const char *why, const char *state)
 {
     ctl_fail(CTL_ERROR,
              "cannot restore the %zu bytes of %.*s (%s): raise the server's "
@@ -427,8 +427,8 @@ static void advance(struct run *r, size_t count, int64_t revision)
 }
 
 /* The revert has failed at the next step. */
-static _Noreturn void stop(const struct run *r, enum outcome outcome,
-                           const char *why)
+[[noreturn]] static void stop(const struct run *r, enum outcome outcome,
+                              const char *why)
 {
     char state[4096];
     (void)snprintf(state, sizeof state, "the revert stopped after %zu %s. %s",

@@ -16,8 +16,8 @@ void undo_warn_of_parts(const struct undo_plan *u);
 /* If the change is an undo, says so, and how to go further back instead. */
 void undo_note_redo(const struct undo_plan *u);
 /* Ends the process because of the plan's conflicts. */
-_Noreturn void undo_refuse(const struct undo_plan *u);
+[[noreturn]] void undo_refuse(const struct undo_plan *u);
 /* Ends the process because the path has none of the requested changes. */
-_Noreturn void undo_fail_unknown(const struct undo_plan *u);
+[[noreturn]] void undo_fail_unknown(const struct undo_plan *u);
 
 #endif

@@ -45,7 +45,7 @@ static uint64_t ask_for_id(const char **ret_why)
     return id;
 }
 
-static _Noreturn void refuse_unknown(const struct args *a, const char *why)
+[[noreturn]] static void refuse_unknown(const struct args *a, const char *why)
 {
     ctl_fail(REFUSED,
              "cannot tell whether %s belongs to this machine's cluster "

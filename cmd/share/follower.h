@@ -10,6 +10,6 @@ void follower_notify(bool is_ready, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 /* The runner is initialized. The unit is ready before the first reload at the
  * latest. */
-_Noreturn void follower_run(struct runner *r);
+[[noreturn]] void follower_run(struct runner *r);
 
 #endif

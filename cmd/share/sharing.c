@@ -144,7 +144,7 @@ static enum status check_roots(const struct runner *r, struct arena *arena,
     return st;
 }
 
-static _Noreturn void start(const char *name)
+[[noreturn]] static void start(const char *name)
 {
     static struct runner runner;
     static struct arena arena;

@@ -86,14 +86,14 @@ void standby_reach(int64_t revision)
 
 /* --- has anybody else written to the standby? --- */
 
-static _Noreturn void stop_promoted(void)
+[[noreturn]] static void stop_promoted(void)
 {
     ctl_fail(EXIT_NO_STANDBY,
              "the standby was promoted, so make-mirror no longer changes it; "
              "to make it a standby again, delete all keys of its prefix");
 }
 
-static _Noreturn void stop_written(struct bytes name, int64_t revision)
+[[noreturn]] static void stop_written(struct bytes name, int64_t revision)
 {
     struct buf key = {0};
     const struct bytes prefix = sites.prefix[SITE_DESTINATION];
@@ -241,7 +241,7 @@ const char *standby_commit(struct buf *txn, bool is_final)
 
 /* --- was the source restored? --- */
 
-static _Noreturn void stop_restored(const char *evidence)
+[[noreturn]] static void stop_restored(const char *evidence)
 {
     ctl_fail(EXIT_NO_STANDBY,
              "the source was restored or is another cluster (%s), and the "

@@ -161,7 +161,7 @@ static bool matters(const struct watch *w, const struct inotify_event *e)
 
 static bool take_events(const struct watch *w)
 {
-    _Alignas(struct inotify_event) char data[4096];
+    alignas(struct inotify_event) char data[4096];
     bool is_due = false;
     for (ssize_t size; (size = read(w->events, data, sizeof data)) > 0;) {
         for (const char *at = data; at < data + size;) {

@@ -24,7 +24,7 @@
 struct held {
     struct list link;
     size_t size;
-    _Alignas(uint64_t) uint8_t bytes[];
+    alignas(uint64_t) uint8_t bytes[];
 };
 
 static size_t index_of(const struct fs_contention *c, uint32_t thread)

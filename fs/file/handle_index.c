@@ -22,8 +22,8 @@ static void put_prefix(uint8_t *key, enum fs_index_kind kind, uint32_t id)
 static void add_entry(struct fs_handle *h, enum fs_index_kind kind, uint32_t id)
 {
     struct fs_index_entry *e = &h->entries[h->entries_count];
-    _Static_assert(PREFIX_SIZE + 2 * sizeof(uint64_t) == sizeof e->key,
-                   "key size");
+    static_assert(PREFIX_SIZE + 2 * sizeof(uint64_t) == sizeof e->key,
+                  "key size");
     put_prefix(e->key, kind, id);
     put_u64_be(e->key + PREFIX_SIZE, ~h->used);
     put_u64_be(e->key + PREFIX_SIZE + sizeof(uint64_t), h->number);

@@ -35,9 +35,9 @@ struct record {
     uint8_t key[];
 };
 
-_Static_assert(offsetof(struct record, op) == offsetof(struct fs_place, op) &&
-                   offsetof(struct fs_place, turn) == 0,
-               "a queue holds both records and places");
+static_assert(offsetof(struct record, op) == offsetof(struct fs_place, op) &&
+                  offsetof(struct fs_place, turn) == 0,
+              "a queue holds both records and places");
 
 /* --- records --- */
 

@@ -123,7 +123,7 @@ static int child_main(void *argument)
 
 static bool clone_in_child(struct clone_job *job, int flags)
 {
-    _Alignas(max_align_t) char stack[CHILD_STACK_SIZE];
+    alignas(max_align_t) char stack[CHILD_STACK_SIZE];
     int status = 0;
     if ((flags & CLONE_NEWUSER) != 0) {
         (void)snprintf(job->uid_map, sizeof job->uid_map, "%u %u 1", geteuid(),

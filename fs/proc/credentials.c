@@ -137,7 +137,7 @@ bool fs_thread_serves_nfs(uint32_t thread)
 
 bool fs_caller_is_hidden(uint32_t uid, uint32_t thread)
 {
-    static _Thread_local struct {
+    static thread_local struct {
         bool known, traces;
         uint32_t uid;
     } own;

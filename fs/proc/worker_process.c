@@ -67,7 +67,7 @@ static int child_main(void *arg)
 static void *sponsor_main(void *arg)
 {
     struct fs_worker_process *p = arg;
-    _Alignas(max_align_t) char stack[CHILD_STACK_BYTES];
+    alignas(max_align_t) char stack[CHILD_STACK_BYTES];
     sigset_t all;
     int status = 0;
     (void)sigfillset(&all);

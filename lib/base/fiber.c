@@ -22,7 +22,7 @@ struct fiber {
     char *stack;
 };
 
-static _Thread_local struct fiber *current;
+static thread_local struct fiber *current;
 
 static void begin(void)
 {

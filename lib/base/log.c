@@ -153,7 +153,7 @@ static size_t write_as(const struct log_output *output, const struct event *e,
     case LOG_SYSLOG:
         return write_syslog(e, to, size);
     }
-    unreachable("format of the log");
+    must_not_reach("format of the log");
 }
 
 /* What is logged may hold a user's bytes: one event stays one line. */

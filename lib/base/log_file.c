@@ -60,7 +60,7 @@ static bool remove_tail(int fd, off_t size)
 
 size_t log_file_write(int fd, const char *lines, size_t size)
 {
-    static _Thread_local int torn_fd = -1; /* each output has its own thread */
+    static thread_local int torn_fd = -1; /* each output has its own thread */
     if (torn_fd == fd && write_all(fd, "\n", 1) == 0) {
         return 0;
     }

@@ -1,5 +1,6 @@
 #include "lib/base/moment.h"
 
+#include <stdckdint.h>
 #include <string.h>
 #include <time.h>
 
@@ -111,7 +112,7 @@ static bool read_period(const char *text, int64_t *ret_ns)
         return strcmp(text, " ago") == 0 || strcmp(text, "s ago") == 0;
     }
     return *text == '\0' || (*text != '-' && duration_parse(text, &rest_ns) &&
-                             !__builtin_add_overflow(*ret_ns, rest_ns, ret_ns));
+                             !ckd_add(ret_ns, *ret_ns, rest_ns));
 }
 
 static bool read_age(const char *text, int64_t *ret_ns)

@@ -24,7 +24,7 @@ __attribute__((noreturn, cold)) void must_fail(const char *file, int line,
          : must_fail(__FILE__, __LINE__, #condition))
 
 /* A branch that no input can reach. */
-#define unreachable(why) must_fail(__FILE__, __LINE__, "unreachable: " why)
+#define must_not_reach(why) must_fail(__FILE__, __LINE__, "unreachable: " why)
 
 /* The structure of which *pointer is the named member. */
 #define container_of(pointer, type, member)                                    \

@@ -1,6 +1,7 @@
 #include "lib/base/text.h"
 
 #include <stdarg.h>
+#include <stdckdint.h>
 #include <stdio.h>
 
 static bool is_digit(int c)
@@ -52,8 +53,7 @@ bool text_add_duration(const char **text, const struct text_unit *units,
     int64_t scale = 1; /* the fractional part is fraction / scale */
     bool any = false;
     for (; is_digit(*p); p++, any = true) {
-        if (__builtin_mul_overflow(whole, 10, &whole) ||
-            __builtin_add_overflow(whole, *p - '0', &whole)) {
+        if (ckd_mul(&whole, whole, 10) || ckd_add(&whole, whole, *p - '0')) {
             return false;
         }
     }
@@ -77,9 +77,8 @@ bool text_add_duration(const char **text, const struct text_unit *units,
         /* The fractional part is less than one unit, so a double holds it
          * exactly to the nanosecond. */
         const double rest = (double)fraction * (double)u->worth / (double)scale;
-        return !__builtin_mul_overflow(whole, u->worth, &whole) &&
-               !__builtin_add_overflow(*sum, whole, sum) &&
-               !__builtin_add_overflow(*sum, (int64_t)rest, sum);
+        return !ckd_mul(&whole, whole, u->worth) &&
+               !ckd_add(sum, *sum, whole) && !ckd_add(sum, *sum, (int64_t)rest);
     }
     return false;
 }

@@ -44,7 +44,7 @@ static void write_number(struct buf *to, enum json_dialect dialect,
         buf_printf(to, go ? "%" PRIu64 : "\"%" PRIu64 "\"", value);
         break;
     default:
-        unreachable("unexpected field type in a JSON response");
+        must_not_reach("unexpected field type in a JSON response");
     }
 }
 

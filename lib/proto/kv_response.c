@@ -228,7 +228,7 @@ static size_t op_size(const struct kv_op_result *r, struct progress *p)
     case KV_OP_MOVE:
         return wire_size_number(2, (uint64_t)r->move.moved);
     }
-    unreachable("no such operation");
+    must_not_reach("no such operation");
 }
 
 /* The number of the member of ResponseOp's union. */
@@ -275,7 +275,7 @@ static uint8_t *put_op(uint8_t *at, const struct kv_op_result *r,
     case KV_OP_MOVE:
         return wire_put_number(at, 2, (uint64_t)r->move.moved);
     }
-    unreachable("no such operation");
+    must_not_reach("no such operation");
 }
 
 static uint8_t *put_txn(uint8_t *at, const struct kv_header *h,

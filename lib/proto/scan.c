@@ -74,8 +74,9 @@ static ProtobufCWireType wire_type_of(ProtobufCType type)
     case PROTOBUF_C_TYPE_MESSAGE:
         return PROTOBUF_C_WIRE_TYPE_LENGTH_PREFIXED;
     }
-    unreachable("bug in keelfs: a protobuf message definition has a field of "
-                "an unknown type");
+    must_not_reach(
+        "bug in keelfs: a protobuf message definition has a field of "
+        "an unknown type");
 }
 
 /* Numbers in a packed field: each is at least one byte, and the last byte of a

@@ -23,7 +23,7 @@ static atomic_int abandoned;
 /* The child's main function. It leaves signals blocked, because it has
  * inherited the member's handlers. The child ends when the parent closes the
  * socket. */
-static _Noreturn void run_child(const struct backup_process *p, int socket)
+[[noreturn]] static void run_child(const struct backup_process *p, int socket)
 {
     (void)prctl(PR_SET_NAME, "keelfs-backup");
     if (dup2(socket, BACKUP_PROCESS_INPUT) == BACKUP_PROCESS_INPUT) {

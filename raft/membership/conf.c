@@ -72,8 +72,8 @@ static bool change_one(struct raft_conf_sets *sets,
     case RAFT_UPDATE_NODE:
         return true;
     }
-    unreachable("internal error (a bug in keelfs): a Raft membership change "
-                "has an unknown type");
+    must_not_reach("internal error (a bug in keelfs): a Raft membership change "
+                   "has an unknown type");
 }
 
 static enum raft_conf_refusal

@@ -11,8 +11,8 @@
 
 #define FILE_NAME "/data.mdb"
 
-static _Thread_local sigjmp_buf *volatile reader;
-static _Thread_local volatile int written_fd = -1;
+static thread_local sigjmp_buf *volatile reader;
+static thread_local volatile int written_fd = -1;
 
 enum status page_guard_read(struct damage *damage, const char *what,
                             enum status (*run)(void *arg, struct fault *reterr),

@@ -31,7 +31,7 @@
     (SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE |                     \
      SYNC_FILE_RANGE_WAIT_AFTER)
 
-static _Thread_local struct {
+static thread_local struct {
     const atomic_bool *may_rest; /* NULL outside pace_begin()/pace_end() */
     int64_t since_ns;            /* start of the current work; 0 if not timed */
 } pace;

@@ -30,7 +30,7 @@ static int compare(enum kv_sort_target target, const struct kv_item *x,
     case KV_SORT_VALUE:
         return bytes_compare(x->value, y->value);
     }
-    unreachable("check_txn() knows all targets");
+    must_not_reach("check_txn() knows all targets");
 }
 
 /* Merge sort: items come in key order, and equal ones stay in it. */

@@ -141,7 +141,7 @@ static enum status validate_change(const struct store *s,
     case KV_OP_TXN:
         return ST_OK;
     }
-    unreachable("check_txn() knows all operations");
+    must_not_reach("check_txn() knows all operations");
 }
 
 /* Which of several errors is answered: that of the first change, at any depth,
@@ -255,7 +255,7 @@ static enum status run_op(struct apply *a, const struct path *path, size_t i,
     case KV_OP_MOVE:
         return move_run(a, &op->move, &ret->move.moved);
     }
-    unreachable("check_txn() knows all operations");
+    must_not_reach("check_txn() knows all operations");
 }
 
 enum status txn_run(struct apply *a, const struct path *path,

@@ -208,7 +208,7 @@ static const struct grpc_handler *begin_call(void *arg, struct grpc_call *c)
             return &handlers[i];
         }
     }
-    unreachable("the server knows these paths only");
+    must_not_reach("the server knows these paths only");
 }
 
 /* --- life --- */

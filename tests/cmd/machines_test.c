@@ -15,7 +15,7 @@ static struct {
     bool is_member, is_removed;
 } fake;
 
-#define FAKE(name) __typeof__(name) fake_##name __asm__("__wrap_" #name)
+#define FAKE(name) typeof(name) fake_##name __asm__("__wrap_" #name)
 FAKE(registry_get);
 FAKE(registry_list);
 FAKE(registry_select);

@@ -61,7 +61,7 @@ static void mutate_once(struct buf *b, struct prng *chance)
         break;
     }
     default:
-        unreachable("a kind of mutation");
+        must_not_reach("a kind of mutation");
     }
 }
 

@@ -242,7 +242,7 @@ const char *text_role(enum raft_role role)
     case RAFT_PRE_CANDIDATE:
         return "StatePreCandidate";
     }
-    unreachable("four roles");
+    must_not_reach("four roles");
 }
 
 void text_ready(struct buf *to, const struct raft_ready *rd)
@@ -376,7 +376,7 @@ const char *text_refusal(enum raft_conf_refusal why)
     case RAFT_CONF_TOO_MANY_MEMBERS:
         return "too many members";
     }
-    unreachable("every refusal has a text");
+    must_not_reach("every refusal has a text");
 }
 
 static bool read_node(const char *text, uint64_t *to, struct buf *error)

@@ -396,7 +396,7 @@ static struct medium_file *twin(const struct medium *to,
         }
         copy = copy->next;
     }
-    unreachable("every file is in the list");
+    must_not_reach("every file is in the list");
 }
 
 void medium_copy(struct medium *to, const struct medium *from)

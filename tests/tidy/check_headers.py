@@ -17,7 +17,7 @@ def compile_alone(root, compiler, header):
     line = f'#include "{header}"\n'
     done = subprocess.run(
         compiler
-        + ["-x", "c", "-std=gnu17", "-D_GNU_SOURCE", "-fsyntax-only"]
+        + ["-x", "c", "-std=gnu23", "-D_GNU_SOURCE", "-fsyntax-only"]
         + ["-Wall", "-Wextra", "-Wpedantic", "-Wstrict-prototypes", "-Werror"]
         + ["-I", root, "-"],
         # A file of macros alone is no translation unit; with this it is one.

@@ -36,6 +36,6 @@ bool keys_number(const char *text, int base, uint64_t max, uint64_t *ret,
 
 /* Returns how many bytes may be read from standard input for one request. */
 size_t keys_input_max(const struct args *a);
-_Noreturn void keys_refuse_input(void);
+[[noreturn]] void keys_refuse_input(void);
 
 #endif

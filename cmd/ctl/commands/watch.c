@@ -50,7 +50,7 @@ static size_t watches_count;
 
 /* --- adding watches --- */
 
-static _Noreturn void fail_usage(const char *text)
+[[noreturn]] static void fail_usage(const char *text)
 {
     ctl_fail(CTL_BAD_ARGS, "%s", text);
 }

@@ -59,7 +59,7 @@ static enum condition condition_of(const struct unit *unit)
     case UNIT_RESTARTING:
         return RESTARTING;
     }
-    unreachable("an unknown state of a unit");
+    must_not_reach("an unknown state of a unit");
 }
 
 /* Appends a text that changes whenever a daemon starts or ends. */

@@ -140,7 +140,7 @@ static bool take(struct grpc_session *s, struct bytes in, size_t *ret_used)
         give(s, &request, false);
         return true;
     }
-    unreachable("an outcome of parsing");
+    must_not_reach("an outcome of parsing");
 }
 
 /* Decodes more of a streamed body; returns how many bytes of `in` that took. */

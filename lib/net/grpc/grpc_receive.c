@@ -42,7 +42,7 @@ static bool decompress(struct grpc_call *c, struct bytes *message)
                         "grpc: failed to decompress the received message");
         return false;
     }
-    unreachable("an outcome of gzip");
+    must_not_reach("an outcome of gzip");
 }
 
 static void deliver(struct grpc_call *c, bool compressed, struct bytes message)

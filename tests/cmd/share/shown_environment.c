@@ -6,7 +6,7 @@
 
 static struct unit *unit;
 
-__typeof__(unit_read_one) fake_unit_read_one __asm__("__wrap_unit_read_one");
+typeof(unit_read_one) fake_unit_read_one __asm__("__wrap_unit_read_one");
 const struct unit *fake_unit_read_one(struct arena *arena, const char *name)
 {
     (void)arena;

@@ -93,7 +93,7 @@ enum path path_of(const char *key)
             return p;
         }
     }
-    unreachable("the rules have invented a path");
+    must_not_reach("the rules have invented a path");
 }
 
 enum path path_parent(enum path p)

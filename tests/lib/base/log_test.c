@@ -190,7 +190,7 @@ TEST(log, a_blocked_output_drops_and_counts_lines_but_keeps_errors)
 static void break_invariant(void)
 {
     (void)setrlimit(RLIMIT_CORE, &(struct rlimit){0, 0});
-    unreachable("on purpose");
+    must_not_reach("on purpose");
 }
 
 TEST(log, queued_lines_are_written_before_a_fatal_error)

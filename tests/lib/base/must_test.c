@@ -48,7 +48,7 @@ static void keep_it(void)
 
 static void reach_it(void)
 {
-    unreachable("no such day");
+    must_not_reach("no such day");
 }
 
 static void want_too_much(void)
