@@ -29,7 +29,7 @@ def default_cache() -> str:
 
 
 def compile_commit(commit: str, place: str, binary: str, optimization: int, lto: bool) -> None:
-    for program in ("git", "tar", "meson", "ninja"):
+    for program in ("git", "tar", "meson", "ninja", "cc"):
         if shutil.which(program) is None:
             raise Unavailable("%s is not installed" % program)
     if subprocess.run([*GIT, "cat-file", "-e", commit + "^{commit}"], stderr=subprocess.DEVNULL).returncode != 0:
@@ -42,8 +42,11 @@ def compile_commit(commit: str, place: str, binary: str, optimization: int, lto:
     for folder in ("tests", "bench"):  # only the program is needed
         with open(os.path.join(source, folder, "meson.build"), "w"):
             pass
-    for command in (["meson", "setup", "--buildtype=plain", "-Doptimization=%d" % optimization, "-Dwerror=false",
-                     "-Db_lto=%s" % str(lto).lower(), out, source],
+    # These releases rely on {0} clearing a whole union, which later compilers do only on request.
+    flag = "-fzero-init-padding-bits=all"
+    has_flag = subprocess.run(["cc", flag, "-E", "-xc", os.devnull], capture_output=True).returncode == 0
+    for command in (["meson", "setup", "--buildtype=plain", "-Dc_args=" + flag * has_flag, "-Doptimization=%d" % optimization,
+                     "-Dwerror=false", "-Db_lto=%s" % str(lto).lower(), out, source],
                     ["ninja", "-C", out, "-j%d" % len(os.sched_getaffinity(0)), "cmd/keelfs"]):
         done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
         if done.returncode != 0:

@@ -99,7 +99,7 @@ def tool_calls(root: str, build: str, files: list[str]) -> dict[str, list[list[s
     sources += [f for f in files if f.endswith(".h") and os.path.basename(f) not in included]
     headers = "(^|/)(%s)$" % "|".join(re.escape(f) for f in files if f.endswith(".h"))
     return {
-        "clang-tidy": [["-p", build, "--quiet", *DEPTH, "--header-filter=" + headers, f] for f in sources],
+        "clang-tidy-22": [["-p", build, "--quiet", *DEPTH, "--header-filter=" + headers, f] for f in sources],
         "flake8": [[*python]] if python else [],
         # One by one, since scripts in different folders may have one name.
         "mypy": [["--cache-dir", build + "/mypy-cache", f] for f in python if not f.startswith("tests/")],

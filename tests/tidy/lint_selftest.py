@@ -56,7 +56,7 @@ def make_repository(root):
 
 
 def main():
-    for tool in ("git", "clang-tidy", "flake8", "mypy"):
+    for tool in ("git", "clang-tidy-22", "flake8", "mypy"):
         if shutil.which(tool) is None:
             print("1..0 # SKIP %s is not installed" % tool)
             return
