@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""npm's `etcd3`, the version below, against keelfs.
+"""npm's `etcd3`, in the version of package.json, against keelfs.
 
 `./dev test` fetches the package into build/npm before the tests begin; where it is
 not, the test skips and says so.  Its own suite is not in the package: it is run where
@@ -17,7 +17,6 @@ import servers
 from harness import ROOT, rig, tap
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-VERSION = "1.1.2"
 PARTS = ["values", "transactions", "watches", "leases", "locks", "elections", "upkeep"]
 
 
@@ -25,7 +24,7 @@ PARTS = ["values", "transactions", "watches", "leases", "locks", "elections", "u
 def the_client_of_npm_finds_all_it_uses(at):
     package = os.path.join(ROOT, "build", "npm")
     if not os.path.isdir(os.path.join(package, "node_modules", "etcd3")):
-        raise tap.Skip("build/npm has no etcd3 (npm install --prefix build/npm etcd3@%s)" % VERSION)
+        raise tap.Skip("build/npm has no etcd3 (./dev test npm fetches it)")
     done = subprocess.run(["node", os.path.join(HERE, "npm_test.js")], cwd=package, capture_output=True, text=True,
                           env={**os.environ, "ENDPOINTS": ",".join(at)})
     tap.expect_equal((done.returncode, done.stdout.split("\n")[:-1]), (0, ["ok " + part for part in PARTS]),
