@@ -23,7 +23,8 @@ bool api_view_is_root(struct api_view *v);
 enum status api_view_range(struct api_view *v, struct kv_range_spec spec,
                            struct kv_range_result *ret,
                            int64_t *ret_revision) MUST_USE;
-/* Lists the keys of a lease, or with the ID 0 all leases. */
+/* With the ID 0, lists all leases in a linearizable read. Otherwise it lists
+ * the keys of that lease, as this member's replica has them. */
 enum status api_view_lease(struct api_view *v, int64_t id,
                            struct kv_lease_result *ret) MUST_USE;
 

@@ -97,7 +97,8 @@ enum status api_view_lease(struct api_view *v, int64_t id,
     v->call->lease =
         (struct kv_lease){.op = id != 0 ? KV_LEASE_TTL : KV_LEASE_LIST,
                           .id = id,
-                          .with_keys = true};
+                          .with_keys = true,
+                          .serializable = id != 0};
     const enum status st = await(v, VIEW_READS_LEASE);
     if (st == ST_OK) {
         *ret = v->call->lease.result;

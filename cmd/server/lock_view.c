@@ -61,8 +61,10 @@ static enum status add_entries(struct api_view *v, int64_t lease,
     for (size_t i = 0; st == ST_OK && i < count; i++) {
         struct kv_range_result r;
         int64_t revision;
-        const struct kv_range_spec spec = {
-            .keys.key = keys[i], .value_max = VALUE_MAX, .authors = true};
+        const struct kv_range_spec spec = {.keys.key = keys[i],
+                                           .value_max = VALUE_MAX,
+                                           .authors = true,
+                                           .serializable = true};
         st = api_view_range(v, spec, &r, &revision);
         if (r.items_count > 0) {
             lock_claims_add(claims, &r.items[0]);
@@ -71,6 +73,8 @@ static enum status add_entries(struct api_view *v, int64_t lease,
     return st;
 }
 
+/* The list of leases makes the replica current, so no lease or entry costs a
+ * round trip to the leader. */
 static enum status read_claims(struct api_view *v, struct lock_claims *claims)
 {
     struct kv_lease_result leases;

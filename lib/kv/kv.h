@@ -146,6 +146,9 @@ struct kv_lease {
     int64_t id;     /* GRANT: 0 lets the store choose */
     int64_t ttl_s;  /* GRANT: below the least it is raised */
     bool with_keys; /* TTL */
+    /* Extension, TTL with keys: only the keys are needed, so a member may read
+     * them from its replica instead of asking the leader. */
+    bool serializable;
     bool for_locks; /* extension, GRANT: a mount's lock session (locks.h) */
     struct kv_lease_result result; /* when status is ST_OK */
 };

@@ -114,7 +114,8 @@ enum status lease_encode(struct replica *r, const struct store_stamp *stamp,
                          struct pending *p) MUST_USE;
 /* The result of an applied grant or revoke. */
 void lease_written(struct pending *p, const struct store_outcome *outcome);
-/* A list, behind a read index: to be answered with the status. */
+/* A list, behind a read index, or a serializable read of a lease's keys: to be
+ * answered with the status. */
 enum status lease_list(struct replica *r, struct pending *p,
                        struct fault *reterr) MUST_USE;
 /* The answer to a question of ours is known: TTLs are in the question. */

@@ -96,11 +96,13 @@ void lease_submit(struct kv *kv, struct kv_lease *lease)
         return;
     case KV_LEASE_KEEPALIVE:
     case KV_LEASE_TTL:
-        ask(r, lease);
-        return;
     case KV_LEASE_LIST:
-        (void)replica_submit(r, &lease->call, PENDING_LEASE, false,
-                             replica_may_serve(r));
+        if (lease->op == KV_LEASE_LIST || lease->serializable) {
+            (void)replica_submit(r, &lease->call, PENDING_LEASE, false,
+                                 replica_may_serve(r));
+        } else {
+            ask(r, lease);
+        }
         return;
     }
     (void)replica_submit(r, &lease->call, PENDING_LEASE, false, ST_INVALID);
@@ -303,8 +305,14 @@ enum status lease_list(struct replica *r, struct pending *p,
                        struct fault *reterr)
 {
     struct leases *t = &r->leases;
+    struct kv_lease *lease = lease_of(p);
     struct listed *list;
     size_t count;
+    if (lease->serializable) {
+        return store_lease_keys(r->store, lease->id, r->results,
+                                &lease->result.keys, &lease->result.keys_count,
+                                reterr);
+    }
     enum status st = gather(r, &list, &count, reterr);
     if (st != ST_OK) {
         return st;
@@ -325,7 +333,6 @@ enum status lease_list(struct replica *r, struct pending *p,
         t->ids[i] = list[i].id;
     }
     free(list);
-    lease_of(p)->result =
-        (struct kv_lease_result){.ids = t->ids, .ids_count = count};
+    lease->result = (struct kv_lease_result){.ids = t->ids, .ids_count = count};
     return ST_OK;
 }

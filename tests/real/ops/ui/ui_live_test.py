@@ -148,6 +148,31 @@ def nested_locks_are_listed_as_they_are_granted(b: Browser, s: Server) -> None:
             expect_equal(own.http("POST", "/v3/page/view", body, Authorization=token)[0], status, body)
 
 
+@test(limit=120)
+def a_view_of_the_locks_does_not_ask_the_leader_for_each_lease(b: Browser, s: Server) -> None:
+    def is_leader(member: Server) -> bool:
+        status = member.ask("maintenance/status")
+        return bool(status["leader"] == status["header"]["member_id"])
+
+    def sent_bytes() -> float:
+        lines = follower.http("GET", "/metrics")[2].decode().splitlines()
+        return sum(float(line.split()[-1]) for line in lines if line.startswith("etcd_network_peer_sent_bytes_total"))
+
+    with three_members() as members:
+        numbers = range(1, 301)
+        for number in numbers:
+            members[0].ask("lease/grant", TTL=600, ID=number)
+        members[0].ask("kv/put", key=coded("/job/7"), lease=7)
+        follower = min(members, key=is_leader)
+        start = sent_bytes()
+        for number in numbers:
+            follower.ask("lease/timetolive", ID=number)
+        between = sent_bytes()
+        expect_equal([claim["lease"] for claim in follower.ask("page/view")["claims"]], ["7"])
+        view, leases = sent_bytes() - between, between - start
+        expect(view < leases / 2, "%d bytes for the view, and %d for asking about each lease" % (view, leases))
+
+
 @test(limit=60)
 def at_most_eight_views_of_the_locks_run_at_once(b: Browser, s: Server) -> None:
     with contextlib.closing(Server(rig.directory())) as own, contextlib.closing(h2.Connection(own.port).greet()) as connection:
