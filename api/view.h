@@ -16,7 +16,7 @@ void api_view_announce(struct api_view *v, struct kv_keys keys);
  * view must then show only what api_view_may_read() allows. */
 void api_view_use_own_rights(struct api_view *v);
 /* Fails with ST_DENIED, or with the reason why the caller is not known. */
-enum status api_view_may_read(struct api_view *v, struct bytes key) MUST_USE;
+enum status api_view_may_read(struct api_view *v, struct kv_keys keys) MUST_USE;
 bool api_view_is_root(struct api_view *v);
 
 /* The results are borrowed until the next read. */

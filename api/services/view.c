@@ -55,10 +55,9 @@ void api_view_use_own_rights(struct api_view *v)
     v->call->is_authorized = true;
 }
 
-enum status api_view_may_read(struct api_view *v, struct bytes key)
+enum status api_view_may_read(struct api_view *v, struct kv_keys keys)
 {
-    return api_auth_may_read(v->call->api, &v->call->identity,
-                             &(struct kv_keys){.key = key});
+    return api_auth_may_read(v->call->api, &v->call->identity, &keys);
 }
 
 bool api_view_is_root(struct api_view *v)

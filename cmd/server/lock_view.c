@@ -204,10 +204,12 @@ static enum status update_names(struct api_view *v, struct lock_claims *l)
         }
     }
     st = st == ST_OK ? search(&s, all, SEARCH_READS_MAX) : st;
-    for (size_t i = 0; i < l->count; i++) {
+    for (size_t i = 0; st == ST_OK && i < l->count; i++) {
         struct lock_claim *c = &l->all[i];
         const struct moved_file *f = find_moved(&s, c->file);
-        if (c->has_former_name && f->name.size > 0) {
+        /* The right to read a record does not extend to the present name. */
+        if (c->has_former_name && f->name.size > 0 &&
+            api_view_may_read(v, (struct kv_keys){.key = f->name}) == ST_OK) {
             c->key = c->name = f->name;
             c->has_former_name = false;
         }
@@ -244,7 +246,7 @@ enum status lock_view_write(struct api_view *v, size_t limit, struct buf *to)
     struct lock_claims claims = {0};
     size_t count = 0;
     api_view_announce(v, KV_LOCKS);
-    enum status st = api_view_may_read(v, KV_LOCKS_PREFIX);
+    enum status st = api_view_may_read(v, KV_LOCKS);
     const bool may_read_records = st == ST_OK;
     if (st != ST_OK && st != ST_DENIED) {
         return st;
@@ -255,9 +257,10 @@ enum status lock_view_write(struct api_view *v, size_t limit, struct buf *to)
     lock_claims_settle(&claims);
     for (size_t i = 0; st == ST_OK && i < claims.count; i++) {
         const struct lock_claim *c = &claims.all[i];
-        const enum status may = may_read_records && !c->is_queued
-                                    ? ST_OK
-                                    : api_view_may_read(v, c->key);
+        const enum status may =
+            may_read_records && !c->is_queued
+                ? ST_OK
+                : api_view_may_read(v, (struct kv_keys){.key = c->key});
         st = may == ST_DENIED ? ST_OK : may;
         if (may == ST_OK && (count++ < limit || limit == 0)) {
             add_claim(to, c);

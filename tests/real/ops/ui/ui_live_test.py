@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 import contextlib
+import fcntl
 import json
 import os
 import select
@@ -146,6 +147,27 @@ def nested_locks_are_listed_as_they_are_granted(b: Browser, s: Server) -> None:
         for body, token, status in (("{}", "", 400), ('{"service": "web"}', log_in(own, "app"), 403),
                                     ('{"service": "../x"}', log_in(own, "root"), 400)):
             expect_equal(own.http("POST", "/v3/page/view", body, Authorization=token)[0], status, body)
+
+
+@test(limit=60)
+def the_locks_name_nothing_that_the_user_may_not_read(b: Browser, s: Server) -> None:
+    def names(**permission: str) -> list[tuple[str, bool]]:
+        body = json.dumps({"name": "app", "perm": {"permType": "READ", **permission}})
+        expect_equal(own.http("POST", "/v3/auth/role/grant", body, Authorization=log_in(own, "root"))[0], 200)
+        listed = remote.run("--endpoints", own.url, "--user=app:pw", "locks", "-w", "json", check=True).stdout
+        return [(claim["name"], "former_name" in claim) for claim in json.loads(listed)["locks"]]
+
+    with mounted() as own:
+        own.put("/first", "")
+        with open(own.mounts[0] + "/first") as file:
+            fcntl.flock(file, fcntl.LOCK_EX)
+            tap.wait_until(lambda: listed_locks(own), 20, "the lock's record")
+            os.rename(file.name, own.mounts[0] + "/second")
+            add_users(own, "/app/")
+            records = coded("\0keelfs/locks/")
+            expect_equal(names(key=records), [], "with a single key")
+            expect_equal(names(key=records, range_end=coded("\0keelfs/locks0")), [("/first", True)], "with the records")
+            expect_equal(names(key=coded("/second")), [("/second", False)], "with the present name")
 
 
 @test(limit=120)
