@@ -41,10 +41,11 @@ static enum status read_pointers(struct inventory c, struct deployment *d,
     const struct bytes error = record_field(again->value, "error");
     const bool is_running = bytes_equal(record_field(again->value, "attempt"),
                                         bytes_of(trial.attempt));
-    /* A deployer of 0.11.0 leaves the key when it succeeds. */
+    /* A deployer of 0.11.0 leaves the key when it succeeds, and the undo of a
+     * deployment restores both keys in one revision. */
     const bool is_superseded =
         d->stable.item != NULL &&
-        d->stable.item->mod_revision > again->mod_revision;
+        d->stable.item->mod_revision >= again->mod_revision;
     if (!is_superseded && (error.size > 0 || !is_running)) {
         d->failed.item = again;
         (void)record_id(record_field(again->value, "release"), d->failed.id,

@@ -239,6 +239,22 @@ def a_later_stable_release_supersedes_a_failed_deployment(b: Browser, s: Server)
         expect_equal(is_shown(), [False, False], "the failure after a success")
 
 
+@test(limit=120)
+def an_undone_deployment_is_no_failed_one(b: Browser, s: Server) -> None:
+    with deployed.Site(rig.directory()) as site:
+        def run(*words: str) -> str:
+            return str(remote.run("--endpoints", site.endpoints, *words, check=True).stdout)
+
+        site.start("web")
+        site.deploy("good")
+        first = run("get", "/deploy/app/stable")
+        site.deploy("better")
+        commit = json.loads(run("get", "/deploy/app/stable", "-w", "json"))["kvs"][0]["mod_revision"]
+        run("undo", "/deploy/app", str(commit), "--yes")
+        expect_equal(run("get", "/deploy/app/stable"), first)
+        expect_equal(json.loads(run("deploy", "app", "--status", "-w", "json"))["failed"], None)
+
+
 @test(limit=180, soak=SLOW_BROWSER)
 def signing_out_ends_every_tab(b: Browser, s: Server) -> None:
     secret = rig.directory() + "/secret"
