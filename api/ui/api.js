@@ -17,7 +17,8 @@ export const KEYS_MAX = 64; // in one transaction
 export const REQUEST_BYTES = 1 << 20; // of the values in one, apart from the largest
 export const VALUE_MAX = 8 << 20; // bytes that the page can write (API_PAGE_VALUE_TEXT in api/internal.h)
 const ALONE_MAX = 4; // reads
-const REPLY_MS = 60000;
+const REPLY_MS = 60000; // until a response begins; its body may take any time
+const UPLOAD_RATE = 10; // bytes per ms, on the slowest link
 
 const NO_QUORUM = "This member has no quorum. Retry when a majority of the members is reachable.";
 const MEMBER_GONE = "The member does not respond. Check that it is running.";
@@ -84,6 +85,8 @@ const authorWith = program =>
 async function open(path, body, { signal, local = false, quiet = false, program }) {
   for (;;) {
     const used = session.token;
+    const late = new AbortController();
+    const timer = setTimeout(() => late.abort(new Error()), REPLY_MS + body.length / UPLOAD_RATE);
     let response;
     try {
       response = await fetch("../v3/" + path, {
@@ -95,10 +98,12 @@ async function open(path, body, { signal, local = false, quiet = false, program 
           ...(!local && { "Grpc-Metadata-Hasleader": "true" }), // fail at once instead of waiting for a leader
         },
         body,
-        signal: signal ?? (path === "watch" ? null : AbortSignal.timeout(REPLY_MS)),
+        signal: signal ?? late.signal,
       });
     } catch (error) {
       throw lost(error);
+    } finally {
+      clearTimeout(timer);
     }
     if (response.ok) {
       return response;

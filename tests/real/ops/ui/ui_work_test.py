@@ -71,6 +71,25 @@ def a_slow_or_lost_save_and_cancel_lose_no_text(b: Browser, s: Server) -> None:
 
 
 @test(limit=120, soak=SLOW_BROWSER)
+def a_value_may_arrive_for_longer_than_a_reply_may_take(b: Browser, s: Server) -> None:
+    s.put("/slow-link", "arrived")
+    key_page(b, s, "/nothing")
+    b.sees("does not exist")
+    # A minute lasts arguments[0] ms, and the body of the value's response takes longer.
+    b.js("""const [minute, later, timeout, fetched] = [arguments[0], setTimeout, AbortSignal.timeout.bind(AbortSignal), fetch];
+        window.setTimeout = (run, ms) => later(run, ms >= 60000 ? minute : ms);
+        AbortSignal.timeout = ms => timeout(ms >= 60000 ? minute : ms);
+        window.fetch = async (path, options) => {
+          const response = await fetched(path, options);
+          const json = () => new Promise(done => later(done, minute + 200)).then(() => Response.prototype.json.call(response));
+          return options.body?.includes(btoa('/slow-link')) && !options.body.includes('keys_only')
+            ? Object.assign(response, { json }) : response;
+        };
+        location.hash = '#/keys//slow-link'""", 1000 * tap.SLOW)
+    b.sees("arrived")
+
+
+@test(limit=120, soak=SLOW_BROWSER)
 def a_double_click_restores_once(b: Browser, s: Server) -> None:
     for pause_ms in (0, 300, 900):
         key = "/double/%d" % pause_ms
