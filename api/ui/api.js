@@ -11,6 +11,7 @@ export class Refused extends Error {
 export const DENIED = 7;
 export const COMPACTED = 11;
 const TIMEOUT = 4;
+const UNIMPLEMENTED = 12;
 const UNAVAILABLE = 14;
 export const UNAUTHENTICATED = 16;
 export const KEYS_MAX = 64; // in one transaction
@@ -239,8 +240,10 @@ export const unchanged = (key, seen) => ({ key: encode(key), result: "EQUAL", ta
 export function transact(compare, operations, options) {
   const sizeOf = operation => (operation.request_put ?? operation.request_put_attrs)?.value.length ?? 0;
   const largest = operations.reduce((a, b) => (sizeOf(b) > sizeOf(a) ? b : a));
-  return sizeOf(largest) <= REQUEST_BYTES / 4 ? call("kv/txn", { compare, success: operations }, options)
-    : call("page/large-txn", { compare, success: [largest, ...operations.filter(one => one !== largest)] }, options);
+  const plain = () => call("kv/txn", { compare, success: operations }, options);
+  return sizeOf(largest) <= REQUEST_BYTES / 4 ? plain()
+    : call("page/large-txn", { compare, success: [largest, ...operations.filter(one => one !== largest)] }, options)
+      .catch(error => (error.code === UNIMPLEMENTED ? plain() : Promise.reject(error))); // stock etcd, or its proxy
 }
 
 // Changes a key if its revision is still `seen`.

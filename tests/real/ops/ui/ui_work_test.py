@@ -3,14 +3,16 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import time
 
-from harness import change_examples, remote, tap
+from harness import change_examples, remote, rig, stock_etcd, tap
 from harness.browser import CONTROL, ENTER, Browser
 from harness.change_examples import LISTING, shell
 from harness.tap import expect, expect_equal, test
 from ui_changes_test import click_undo, mounted
+from ui_link_test import Command
 from ui_test import SLOW_BROWSER, Rig, Server, compare_folder, key_page, put_many, rows
 
 tap.TESTS.clear()  # those of the imported files
@@ -87,6 +89,26 @@ def a_value_may_arrive_for_longer_than_a_reply_may_take(b: Browser, s: Server) -
         };
         location.hash = '#/keys//slow-link'""", 1000 * tap.SLOW)
     b.sees("arrived")
+
+
+@test(limit=120, soak=SLOW_BROWSER)
+def a_large_value_is_saved_in_stock_etcd(b: Browser, s: Server) -> None:
+    upload = rig.directory() + "/upload"
+    with open(upload, "w") as file:
+        file.write("x" * 1000000)
+    folder = next(stock_etcd.versions(), None)
+    if folder is None:
+        raise tap.Skip("etcd is not installed")
+    with stock_etcd.Etcd(folder[0], rig.directory() + "/etcd") as etcd, \
+            contextlib.closing(Command("--endpoints", etcd.ready().url)) as ui:
+        b.open(ui.link)
+        b.sees("Sign out")
+        b.js("location.hash = '#/keys//large'")
+        b.click("Create")
+        b.type("Or upload a file", upload)
+        b.click("Save")
+        b.sees("Saved as revision")
+        expect_equal(len(remote.run("--endpoints", etcd.url, "get", "/large", "--print-value-only", check=True).stdout), 1000001)
 
 
 @test(limit=120, soak=SLOW_BROWSER)
