@@ -1,5 +1,5 @@
 // Recent changes, followed by new ones as they happen.
-import { DENIED, session, stream } from "./api.js";
+import { DENIED, stream } from "./api.js";
 import { INTERNAL, decode, encode } from "./bytes.js";
 import { hasBursts } from "./changeset.js";
 import { readableBelow } from "./session.js";
@@ -145,9 +145,8 @@ export class ChangeLog {
 
   // start: the oldest revision of interest.
   async run(start = 0) {
-    // Browsers allow few connections to a host, so a hidden page holds none.  `keelfs ui` would then end.
-    const isAsleep = () => document.hidden && !session.isLink;
-    const interrupt = ({ type }) => (type === "member" || isAsleep()) && this.control.abort();
+    // Browsers allow few connections to a host, so a hidden page holds none.
+    const interrupt = ({ type }) => (type === "member" || document.hidden) && this.control.abort();
     ["visibilitychange", "member"].forEach(type => addEventListener(type, interrupt));
     this.rewind(Math.max(1, start));
     while (!this.isStopped) {
@@ -164,7 +163,7 @@ export class ChangeLog {
         continue;
       }
       this.notify(failure ?? "loading");
-      await new Promise(resolve => (isAsleep() ? addEventListener("visibilitychange", resolve, { once: true })
+      await new Promise(resolve => (document.hidden ? addEventListener("visibilitychange", resolve, { once: true })
         : setTimeout(resolve, RETRY_MS[failure] ?? 0)));
       if (this.limit === 0 || failure === "denied") {
         this.rewind(Math.min(1, this.limit)); // the user's rights may have changed

@@ -360,6 +360,26 @@ def the_link_names_its_member_outlives_a_hidden_tab_and_ends_visibly(b: Browser,
 
 
 @test(limit=180, soak=SLOW_BROWSER)
+def hidden_tabs_of_a_link_leave_connections_to_the_visible_one(b: Browser, s: Server) -> None:
+    s.put("/tabs/first", "")
+    with contextlib.closing(Command("--endpoints", s.url)) as ui:
+        b.open(ui.link)
+        b.click("Changes")
+        b.sees("/tabs/first")
+        try:
+            for tab in "abc":  # each has two watches, and a browser allows six connections
+                b.js("window.open(location.href, arguments[0])", tab)
+                within = "with (window.open('', '%s')) { %%s }" % tab
+                tap.wait_until(lambda: "/tabs/first" in b.js(within % "return document.body?.innerText ?? ''"), 20, "tab " + tab)
+                b.js(within % HIDE, True)
+            b.js(HIDE, False)
+            s.put("/tabs/second", "")
+            b.sees("/tabs/second")
+        finally:
+            b.js("for (const tab of 'abc') window.open('', tab).close()")
+
+
+@test(limit=180, soak=SLOW_BROWSER)
 def locks_follow_their_holders_beside_many_leases(b: Browser, s: Server) -> None:
     with contextlib.closing(Server(rig.directory())) as own:
         for number in range(1, 124):
