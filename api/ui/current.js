@@ -15,8 +15,10 @@ const followers = () => [...document.querySelectorAll(".follower")].map(element 
 //   - after a change for which isAffected(change) is true.  Without isAffected, or without a watch, it polls;
 //   - after a failure, during which `element` shows the error and marks the content as old;
 //   - with the argument true if changes may have been missed: after an outage, or while it was not on the page.
+// Changes cause at most one load in `pauseMin` ms.
 export class Follower {
-  constructor(content, load, isAffected = null) {
+  constructor(content, load, isAffected = null, pauseMin = 0) {
+    this.pauseMin = pauseMin;
     this.load = load;
     this.isAffected = isAffected;
     this.note = el("p", { role: "status" });
@@ -70,7 +72,7 @@ export class Follower {
     }
     this.seenAtTick = ticks;
     const isWatched = this.isAffected && live.state === "live";
-    const pause = Math.max(PAUSE_FACTOR * this.took, this.isDue ? 0 : isWatched && !this.hasFailed ? Infinity : PERIOD);
+    const pause = Math.max(PAUSE_FACTOR * this.took, this.isDue ? this.pauseMin : isWatched && !this.hasFailed ? Infinity : PERIOD);
     if (this.running && now - this.beganAt > LATE && !this.hasFailed) {
       this.mark("The member is slow to respond.");
     } else if (!this.running && now - this.endedAt >= pause && !document.hidden && !session.isSignedOut) {

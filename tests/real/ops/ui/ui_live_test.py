@@ -380,6 +380,20 @@ def hidden_tabs_of_a_link_leave_connections_to_the_visible_one(b: Browser, s: Se
 
 
 @test(limit=180, soak=SLOW_BROWSER)
+def a_busy_folder_is_counted_once_a_second(b: Browser, s: Server) -> None:
+    s.put("/busy/0", "")
+    b.open(s.url + "/ui/#/folder//busy/")
+    b.sees("1 key,")
+    b.js("""const fetched = window.fetch;
+        window.counts = [];
+        window.fetch = (path, options) =>
+          (options.body?.includes('count_only') && counts.push(performance.now()), fetched(path, options))""")
+    tap.wait_until(lambda: s.put("/busy/0", "") and b.js("return counts.length") > 3, 40, "four counts", 0.05)
+    times = b.js("return counts")
+    expect(all(later - earlier >= 1000 for earlier, later in zip(times, times[1:])), times)
+
+
+@test(limit=180, soak=SLOW_BROWSER)
 def locks_follow_their_holders_beside_many_leases(b: Browser, s: Server) -> None:
     with contextlib.closing(Server(rig.directory())) as own:
         for number in range(1, 124):
