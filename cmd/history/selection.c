@@ -5,11 +5,13 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "cmd/common/progress.h"
 #include "cmd/ctl/binary_data.h"
 #include "cmd/ctl/commands/keys.h"
 #include "cmd/ctl/commands/mount_path.h"
 #include "cmd/ctl/past_events.h"
 #include "cmd/ctl/rpc.h"
+#include "cmd/ctl/wait_progress.h"
 #include "cmd/history/mount_cluster.h"
 #include "lib/base/text.h"
 
@@ -145,8 +147,8 @@ static struct selection prefer_key(const struct args *a, struct selection key,
     return key;
 }
 
-struct selection selection_of(const struct args *a, const char *argument,
-                              const struct selection_options *options)
+static struct selection resolve(const struct args *a, const char *argument,
+                                const struct selection_options *options)
 {
     static struct mount_path p;
     const struct selection key =
@@ -169,6 +171,17 @@ struct selection selection_of(const struct args *a, const char *argument,
     }
     require_our_cluster(argument, &p);
     return select_path(argument, &p, options->of_file);
+}
+
+/* From another site, comparing a path's mount with the cluster takes seconds.
+ */
+struct selection selection_of(const struct args *a, const char *argument,
+                              const struct selection_options *options)
+{
+    waiting_begin_amid_output("finding the keys", NULL);
+    const struct selection s = resolve(a, argument, options);
+    progress_end();
+    return s;
 }
 
 void selection_widen(struct selection *s, int64_t revision)

@@ -11,7 +11,7 @@ import sys
 import time
 
 from changes_test import undo
-from harness import calls, remote, rig, tap
+from harness import calls, remote, rig, tap, terminal
 from harness.change_examples import changes, shell
 from harness.tap import expect, expect_equal, test
 from private_test import served
@@ -241,6 +241,24 @@ def all_batches_of_etcds_history_are_read(base):
         put_each(server, ["/d/f"] * 4100)
         for words in (("log", "/d/f"), ("changes", "/d")):
             expect_equal(len(run(server, *words).stdout.splitlines()), 4100, words[0])
+
+
+class DistantRelay(Relay):
+    """Each request is too short for a progress line of its own."""
+
+    def pass_requests(self, near, far):
+        with contextlib.suppress(OSError):
+            while data := near.recv(1 << 20):
+                time.sleep(0.25)
+                far.sendall(data)
+
+
+@test(limit=60)
+def resolving_a_path_from_another_site_shows_progress(base):
+    with served(base) as (server, roots):
+        shell("mkdir d; echo 1 >d/f", roots[0])
+        shown = terminal.shown([rig.keelfs(), "--endpoints", DistantRelay(server.port).endpoint, "log", roots[0] + "/d/f"])
+        expect(shown.startswith(b"\rfinding the keys: "), shown)
 
 
 if __name__ == "__main__":
