@@ -18,6 +18,7 @@ static void add(struct lock_claims *l, struct lock_claim c,
     c.lease = item->lease;
     l->all = arena_grow(&l->arena, l->all, l->count, &l->capacity, sizeof c);
     l->all[l->count++] = c;
+    l->size += sizeof c + c.key.size + c.value.size + c.author.size;
 }
 
 static void add_record(struct lock_claims *l, const struct kv_item *item)

@@ -24,6 +24,7 @@ struct lock_claim {
 struct lock_claims {
     struct lock_claim *all;
     size_t count, capacity;
+    size_t size; /* in bytes; each claim of a record repeats its name */
     struct arena arena;
 };
 

@@ -11,8 +11,22 @@
 #define RECORDS_PER_READ 64
 #define KEYS_PER_READ    1000
 #define SEARCH_READS_MAX 100 /* for the names of all moved files */
+/* Beyond this, `keelfs locks` computes the list by itself. */
+#define CLAIMS_SIZE_MAX ((size_t)32 << 20)
 
 /* --- reading the claims --- */
+
+static enum status add_claims(struct lock_claims *claims,
+                              const struct kv_range_result *r)
+{
+    for (size_t i = 0; i < r->items_count; i++) {
+        lock_claims_add(claims, &r->items[i]);
+        if (claims->size > CLAIMS_SIZE_MAX) {
+            return ST_TOO_MANY;
+        }
+    }
+    return ST_OK;
+}
 
 static void continue_after(const struct kv_range_result *r, struct buf *ret)
 {
@@ -35,9 +49,7 @@ static enum status add_records(struct api_view *v, struct lock_claims *claims)
             .count_bounded = true,
             .authors = true};
         st = api_view_range(v, spec, &r, &revision);
-        for (size_t i = 0; i < r.items_count; i++) {
-            lock_claims_add(claims, &r.items[i]);
-        }
+        st = st == ST_OK ? add_claims(claims, &r) : st;
         if (r.more) {
             continue_after(&r, &from);
         }
@@ -66,9 +78,7 @@ static enum status add_entries(struct api_view *v, int64_t lease,
                                            .authors = true,
                                            .serializable = true};
         st = api_view_range(v, spec, &r, &revision);
-        if (r.items_count > 0) {
-            lock_claims_add(claims, &r.items[0]);
-        }
+        st = st == ST_OK ? add_claims(claims, &r) : st;
     }
     return st;
 }

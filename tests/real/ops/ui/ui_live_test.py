@@ -213,6 +213,18 @@ def at_most_eight_views_of_the_locks_run_at_once(b: Browser, s: Server) -> None:
 
 
 @test(limit=60)
+def a_view_refuses_lock_records_that_would_fill_the_memory(b: Browser, s: Server) -> None:
+    name = "/" + "n" * 30000
+    record = "member 1\n" + "".join("has flock read 1 0 0 %x 0\n" % pid for pid in range(1, 1201)) + "name " + name
+    with contextlib.closing(Server(rig.directory())) as own:
+        own.ask("lease/grant", TTL=600, ID=7)
+        own.ask("kv/put", key=coded("\0keelfs/locks/%016x/%016x" % (1, 7)), value=coded(record), lease=7)
+        expect_equal(own.http("POST", "/v3/page/view", json.dumps({"limit": 1}))[0], 429)
+        listed = remote.run("--endpoints", own.url, "locks", "-w", "json", check=True).stdout
+        expect_equal(len(json.loads(listed)["locks"]), 1200, "the command's own list")
+
+
+@test(limit=60)
 def the_access_log_has_the_range_of_a_view(b: Browser, s: Server) -> None:
     log = rig.directory() + "/access"
     with contextlib.closing(Server(rig.directory(), "--access-log", log)) as own:
