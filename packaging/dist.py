@@ -4,7 +4,8 @@
 dist.py DIRECTORY [ARCHITECTURE...]
 
 The libraries are Debian's. They are unpacked below DIRECTORY with an apt state
-of its own, which needs no root and leaves the machine's packages alone.
+of its own, which needs no root and leaves the machine's packages alone. The
+compiler is always that of fetch-gcc.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from __future__ import annotations
 import hashlib
 import os
 import platform
+import re
 import shlex
 import shutil
 import subprocess
@@ -66,6 +68,8 @@ class Target:
         self.sysroot = self.place / "sysroot"
         self.debs = self.place / "debs"
         self.build = self.place / "build"
+        self.tools = Path(run(SOURCE / "packaging/fetch-gcc", self.cpu).strip())
+        self.compiler_version = run(self.tools / "gcc", "--version").splitlines()[0]
 
     def apt_get(self, *words: str) -> str:
         """Runs apt-get with the machine's sources, for this architecture."""
@@ -79,11 +83,12 @@ class Target:
                    cwd=self.debs)
 
     def fetch_libraries(self) -> None:
-        """Brings the libraries up to date. If one has changed, the program is built again."""
+        """Brings the libraries up to date. If one or the compiler has changed, the program is built again."""
         self.debs.mkdir(parents=True, exist_ok=True)
         self.apt_get("update")
         stamp = self.sysroot / "versions"
         versions = self.apt_get("install", "--print-uris", "--no-install-recommends", *PACKAGES)
+        versions += self.compiler_version
         if stamp.exists() and stamp.read_text() == versions:
             return
         for directory in self.debs, self.sysroot, self.build:
@@ -100,14 +105,14 @@ class Target:
     def cross_file(self) -> str:
         """Describes the compiler and the libraries to meson."""
         libraries = self.sysroot / "usr/lib" / self.triplet
-        compiler = ["ccache"] * (shutil.which("ccache") is not None) + [f"{self.triplet}-gcc"]
-        # A cross compiler prefers its own C library, which gets no security updates, to the sysroot's.
+        compiler = ["ccache"] * (shutil.which("ccache") is not None) + [str(self.tools / "gcc")]
+        # A cross compiler would prefer the C library of Debian's cross packages to the sysroot's.
         common = [f"--sysroot={self.sysroot}", f"-B{libraries}"]
         includes = [f"-isystem{self.sysroot}/usr/include/{folder}" for folder in (self.triplet, "")]
         return f"""[binaries]
 c = {compiler}
-ar = '{self.triplet}-gcc-ar'
-strip = '{self.triplet}-strip'
+ar = '{self.tools}/gcc-ar'
+strip = '{self.tools}/strip'
 pkgconfig = 'pkg-config'
 [built-in options]
 c_args = {[*common, *includes, "-ffunction-sections", "-fstack-clash-protection"]}
@@ -152,10 +157,8 @@ endian = 'little'
             source = run("dpkg-deb", "--show", "--showformat=${source:Package}=${source:Version}",
                          next(self.debs.glob(f"{package}_*.deb")))
             notices[source] = self.sysroot / "usr/share/doc" / documented / "copyright"
-        major = run(f"{self.triplet}-gcc", "-dumpversion").strip()  # for libgcc
-        compiler = run("dpkg-query", "--show", "--showformat=${source:Package}=${source:Version}",
-                       f"gcc-{major}-base:{run('dpkg', '--print-architecture').strip()}")
-        notices[compiler] = Path(f"/usr/share/doc/gcc-{major}-base/copyright")
+        (version, major), = re.findall(r"\(Debian ((\d+)\S*)\)", self.compiler_version)  # for libgcc
+        notices[f"gcc-{major}={version}"] = self.tools.parent / f"usr/share/doc/gcc-{major}-base/copyright"
         for package in PAGE_LIBRARIES:
             source = run("dpkg-query", "--show", "--showformat=${source:Package}=${source:Version}", package)
             notices[source] = Path("/usr/share/doc", package, "copyright")
@@ -175,7 +178,7 @@ endian = 'little'
         tree = self.place / "archive" / name
         shutil.rmtree(tree.parent, ignore_errors=True)
         write_manual(tree, launcher)
-        run(f"{self.triplet}-strip", "-o", tree / "keelfs", built)
+        run(self.tools / "strip", "-o", tree / "keelfs", built)
         self.write_notices(tree / "notices")
         archive = self.place.parent / f"{name}.tar.gz"
         when = os.environ.get("SOURCE_DATE_EPOCH") or source_time()

@@ -46,7 +46,7 @@ def build_directory():
 def archives():
     if "KEELFS_DIST" in os.environ:
         return pathlib.Path(os.environ["KEELFS_DIST"]).resolve()
-    for program in "aarch64-linux-gnu-gcc", "x86_64-linux-gnu-gcc", "qemu-aarch64":
+    for program in "apt-get", "qemu-aarch64":
         rig.need_program(program)
     top = HERE.parents[3]
     subprocess.run([sys.executable, top / "packaging/dist.py", top / "build-dist"], check=True, stdout=sys.stderr)

@@ -77,6 +77,7 @@ def meson_installs_a_working_program(base):
         checkout.mkdir()
         subprocess.run(["sh", "-c", 'packaging/source-files | xargs -0 cp -P --parents -t "$0"', checkout], cwd=TOP, check=True)
         run(machine, "rm /usr/local/bin/keelfs && cd checkout")
+        run(machine, "PATH=%s:$PATH" % os.path.dirname(shutil.which("cc")))  # ./dev may have fetched the compiler
         for command in commands_under("../CONTRIBUTING.md", "Install without packages").split("\n"):
             run(machine, command)
         run(machine, "cd /usr/local && ls share/man/man1/keelfs.1 share/man/man8/keelfs-server.8 "
