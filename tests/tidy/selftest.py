@@ -156,7 +156,7 @@ PLANTED = [
     ("headers", "a guard copied from another header", "raft/a.h",
      header("raft/types.h", ""), "raft/a.h: does not begin with its guard"),
     ("headers", "a header that fails when included twice", "raft/a.h",
-     header("raft/a.h", "") + "enum e { A };\n", "raft/a.h: "),
+     header("raft/a.h", "") + "const int a = 1;\n", "raft/a.h: "),
     ("calls", "a call into a higher subfolder", "raft/low/a.c",
      "void high(void);\nvoid (*f)(void) = high;\n", "raft/low/a.c: uses high of raft/high/high.c"),
     ("calls", "a call from a subfolder to its parent", "raft/high/a.c",
