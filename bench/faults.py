@@ -23,7 +23,7 @@ async def request(port: int, method: str, successes: list[float]) -> None:
     with contextlib.suppress(OSError):
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
         with contextlib.closing(writer):
-            writer.write(b"POST /v3/kv/%s HTTP/1.1\r\nHost: bench\r\nContent-Length: %d\r\n\r\n%s" % (
+            writer.write(b"POST /v3/kv/%s HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s" % (
                 method.encode(), len(body), body.encode()))
             if b" 200 " in await reader.readline():
                 successes.append(time.monotonic())
