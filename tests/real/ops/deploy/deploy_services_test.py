@@ -273,7 +273,7 @@ def agents_of_two_versions_and_both_modes(ms):
     say(web, "rm -r /run/systemd/system/keelfs-agent@nginx.service.d && systemctl daemon-reload && "
              "keelfs agent add %s --install files && test ! -L /etc/nginx" % flags)
     write(n1, 200, "three")
-    deploy(n1, "nginx", wanted="n1 n2 web: replaces conf.d/page.conf")
+    deploy(n1, "nginx", wanted="n1 n2 n3 web: replaces conf.d/page.conf")
     all_say(ms, "curl -sS localhost:81", "three")
 
 
