@@ -360,3 +360,15 @@ TEST(turn, spinning_is_skipped_only_if_the_turn_has_no_other_event)
     EXPECT(turn_renews_spin(r.loop));
     rig_end(&r);
 }
+
+TEST(turn, spinning_ends_before_a_longer_pause_but_not_before_a_shorter_one)
+{
+    struct rig r;
+    rig_begin(&r, 50);
+    const int64_t event_ns = r.loop->last_event_ns = loop_now_ns();
+    loop_expect_pause(r.loop, r.loop->spin_ns);
+    EXPECT(r.loop->last_event_ns == event_ns);
+    loop_expect_pause(r.loop, r.loop->spin_ns + 1);
+    EXPECT(event_ns - r.loop->last_event_ns >= r.loop->spin_ns);
+    rig_end(&r);
+}
