@@ -68,6 +68,7 @@ def leases_and_names_survive_a_power_cut(base):
     boot(n1)
     eventually(n2, KEELFS + " status | grep 'standby.*n1'")
     say(n1, "! systemctl is-active dnsmasq && ! journalctl -b | grep 'ordering cycle'")
+    eventually(n1, "grep printer /etc/dnsmasq.d/lan.conf")  # after its trial
     n2.shut_down()
     resolves(client, "printer", "10.77.0.9")
     resolves(client, "laptop", address)

@@ -202,7 +202,7 @@ def a_broken_unit_is_a_warning_until_its_remedy_is_run(base):
         break_and_repair(m, unit, "echo %s >>%s; systemctl restart --no-block %s" % (line, path, unit),
                          "has failed", "sed -i '$d' " + path)
     break_and_repair(m, RENDER, "rm -r /etc/pool", "/etc/pool", "mkdir /etc/pool")
-    break_and_repair(m, RENDER, "touch /refused; keelfs put /app/new 1", "check", "rm /refused; keelfs del /app/new")
+    break_and_repair(m, RENDER, "touch /refused; echo 1 >/cluster/app/new", "check", "rm /refused; keelfs del /app/new")
 
     say(m, "rm -r /etc/site")
     reports(m, "unit_failed", "/etc/site is missing; deploy it again")
