@@ -44,7 +44,7 @@ def edit_daemons(c, m):
 def share_daemons(c):
     """Returns the pids of each machine's daemons."""
     for m in c.all:
-        say(m, "systemctl -q enable --now haproxy")
+        say(m, "systemctl -q enable --now " + " ".join(DAEMONS))
         for name, (check, _, _) in DAEMONS.items():
             say(m, "keelfs share %s --check '%s' --yes" % (name, check))
     edit_daemons(c, c.n1)
