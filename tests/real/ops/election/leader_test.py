@@ -42,9 +42,10 @@ Restart=always
 
 
 def install(m, program=None):
-    """Installs the program without its package."""
+    """Installs the program without its package. The first installation stops the image's nginx; an upgrade stops nothing."""
+    m.run("test -e /root/keelfs || systemctl -q disable --now nginx")
     m.put("/root/keelfs", pathlib.Path(program or rig.keelfs()).read_bytes())
-    return say(m, "systemctl -q disable --now nginx && chmod +x /root/keelfs && /root/keelfs install")
+    return say(m, "chmod +x /root/keelfs && /root/keelfs install")
 
 
 class Site:
