@@ -8,14 +8,19 @@
 
 #define VALUE_MAX 80
 
-static void add(struct lock_claims *l, struct lock_claim c,
-                const struct kv_item *item)
+/* Returns a claim that has copies of this key and of the item's author. */
+static struct lock_claim claim_on(struct lock_claims *l, struct bytes key,
+                                  const struct kv_item *item)
 {
-    c.key = arena_copy(&l->arena, c.key);
-    c.name = (struct bytes){c.key.data, c.name.size};
-    c.value = arena_copy(&l->arena, c.value);
-    c.author = arena_copy(&l->arena, item->author);
-    c.lease = item->lease;
+    key = arena_copy(&l->arena, key);
+    return (struct lock_claim){.name = key,
+                               .key = key,
+                               .author = arena_copy(&l->arena, item->author),
+                               .lease = item->lease};
+}
+
+static void add(struct lock_claims *l, struct lock_claim c)
+{
     l->all = arena_grow(&l->arena, l->all, l->count, &l->capacity, sizeof c);
     l->all[l->count++] = c;
     l->size += sizeof c + c.key.size + c.value.size + c.author.size;
@@ -24,10 +29,10 @@ static void add(struct lock_claims *l, struct lock_claim c,
 static void add_record(struct lock_claims *l, const struct kv_item *item)
 {
     struct fs_lock_record record = {0};
-    uint64_t file = 0;
     int64_t lease;
-    (void)kv_lock_key_read(item->key, &file, &lease);
     fs_lock_record_read(item->value, &record);
+    struct lock_claim c = claim_on(l, record.name, item);
+    (void)kv_lock_key_read(item->key, &c.file, &lease);
     for (size_t k = 0; k < record.held.count + record.waits.count; k++) {
         const bool is_held = k < record.held.count;
         const struct fs_lock *lock =
@@ -36,16 +41,12 @@ static void add_record(struct lock_claims *l, const struct kv_item *item)
         /* A new waiter has no arrival in its first record. */
         const int64_t arrival =
             lock->arrival > 0 ? (int64_t)lock->arrival : item->mod_revision;
-        add(l,
-            (struct lock_claim){.name = record.name,
-                                .key = record.name,
-                                .kind = fs_lock_kind_name(lock->kind),
-                                .is_held = is_held,
-                                .is_shared = !lock->exclusive,
-                                .file = file,
-                                .order = is_held ? 0 : arrival,
-                                .pid = lock->pid},
-            item);
+        c.kind = fs_lock_kind_name(lock->kind);
+        c.is_held = is_held;
+        c.is_shared = !lock->exclusive;
+        c.order = is_held ? 0 : arrival;
+        c.pid = lock->pid;
+        add(l, c);
     }
     fs_lock_table_fini(&record.held);
     fs_lock_table_fini(&record.waits);
@@ -74,16 +75,16 @@ void lock_claims_add(struct lock_claims *l, const struct kv_item *item)
     if (kv_is_lock(item->key)) {
         add_record(l, item);
     } else if (suffix > 0) {
-        add(l,
-            (struct lock_claim){
-                .name = {item->key.data, item->key.size - suffix},
-                .key = item->key,
-                .value = {value.data,
-                          value.size < VALUE_MAX ? value.size : VALUE_MAX},
-                .kind = "lock",
-                .is_queued = true,
-                .order = item->create_revision},
-            item);
+        struct lock_claim c = claim_on(l, item->key, item);
+        c.name.size -= suffix;
+        c.value = arena_copy(&l->arena,
+                             (struct bytes){value.data, value.size < VALUE_MAX
+                                                            ? value.size
+                                                            : VALUE_MAX});
+        c.kind = "lock";
+        c.is_queued = true;
+        c.order = item->create_revision;
+        add(l, c);
     }
 }
 

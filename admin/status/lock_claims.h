@@ -24,7 +24,8 @@ struct lock_claim {
 struct lock_claims {
     struct lock_claim *all;
     size_t count, capacity;
-    size_t size; /* in bytes; each claim of a record repeats its name */
+    size_t size;     /* in bytes, if each claim of a record repeats its name */
+    bool is_partial; /* some claims were left out */
     struct arena arena;
 };
 

@@ -124,7 +124,7 @@ async function open(path, body, { signal, local = false, quiet = false, program 
 export const call = async (path, request = {}, options = {}) =>
   (await open(path, JSON.stringify(request), options)).json().catch(error => Promise.reject(lost(error)));
 
-// A view that the member computes with the code of a command (cmd/server/*_view.c).
+// A view that is computed with the code of a command (admin/status/*_view.c).
 export const view = request => call("page/view", request);
 
 // A linearizable read, or a serializable one while there is no quorum.

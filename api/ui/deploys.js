@@ -49,7 +49,7 @@ function machineRow(service, { name, release, condition, time: ns, error, unheal
 const releaseRow = (release, stable) => el("tr", {},
   el("th", { scope: "row" }, shortId(release.id), release.id === stable?.id ? " (stable)" : null),
   el("td", {}, el("bdi", {}, release.message)),
-  el("td", {}, size(release.bytes)),
+  el("td", {}, release.bytes > 0 ? size(release.bytes) : null), // stock etcd lists no sizes
   el("td", {}, release.deployed ? "deployed " : "uploaded ", time(release.time), author(release.author)));
 
 async function overviewRow(name) {

@@ -49,15 +49,16 @@ function lockRow(claims) {
 }
 
 async function lockTable() {
-  const { claims = [], count: all = 0 } = await view({ limit: CLAIMS_MAX });
+  const { claims = [], count: all = 0, partial } = await view({ limit: CLAIMS_MAX });
   const locks = new Map();
   for (const claim of claims) {
     const id = `${claim.name} ${claim.queued} ${claim.former_name}`;
     locks.set(id, locks.get(id) ?? []).get(id).push(claim);
   }
-  return [locks.size === 0 ? el("p.empty", {}, "No locks are held on keys that you may read.")
+  return [locks.size === 0 ? el("p.empty", {}, partial ? "No locks were found." : "No locks are held on keys that you may read.")
     : table("Locks and elections", ["Name", "Held by", "Waiting"], [...locks.values()].map(lockRow)),
-  all > claims.length ? el("p.state", {}, `For ${count(all - claims.length, "more holder or waiter", "more holders and waiters")}, run 'keelfs locks'.`) : null];
+  partial ? el("p.state", {}, "This list may be incomplete. For all holders and waiters, run 'keelfs locks' as root.")
+    : all > claims.length ? el("p.state", {}, `For ${count(all - claims.length, "more holder or waiter", "more holders and waiters")}, run 'keelfs locks'.`) : null];
 }
 
 export class LeasesView {

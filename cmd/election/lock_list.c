@@ -96,8 +96,13 @@ static bool ask_member(void)
     const Keelfspb__ViewResponse *r =
         session_try_bytes("/keelfspb.Page/View", BYTES_NONE,
                           &keelfspb__view_response__descriptor, &why);
-    if (r == NULL) {
+    /* A user who may read the records gets a complete list from them. */
+    if (r == NULL || (r->partial != 0 && !is_confined)) {
         return false;
+    }
+    if (r->partial != 0) {
+        ctl_note("the cluster has too many file locks to list them all for "
+                 "this user; run the command as root on a member");
     }
     if (is_confined) {
         ctl_note("locks on keys that this user may not read are left out");

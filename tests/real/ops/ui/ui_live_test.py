@@ -213,15 +213,20 @@ def at_most_eight_views_of_the_locks_run_at_once(b: Browser, s: Server) -> None:
 
 
 @test(limit=60)
-def a_view_refuses_lock_records_that_would_fill_the_memory(b: Browser, s: Server) -> None:
+def a_view_omits_lock_records_that_would_fill_the_memory(b: Browser, s: Server) -> None:
     name = "/" + "n" * 30000
     record = "member 1\n" + "".join("has flock read 1 0 0 %x 0\n" % pid for pid in range(1, 1201)) + "name " + name
     with contextlib.closing(Server(rig.directory())) as own:
         own.ask("lease/grant", TTL=600, ID=7)
         own.ask("kv/put", key=coded("\0keelfs/locks/%016x/%016x" % (1, 7)), value=coded(record), lease=7)
-        expect_equal(own.http("POST", "/v3/page/view", json.dumps({"limit": 1}))[0], 429)
-        listed = remote.run("--endpoints", own.url, "locks", "-w", "json", check=True).stdout
-        expect_equal(len(json.loads(listed)["locks"]), 1200, "the command's own list")
+        own.ask("lease/grant", TTL=600, ID=8)
+        own.ask("kv/put", key=coded("/app/job/8"), lease=8)
+        view = own.ask("page/view", limit=5)
+        expect_equal(([claim["lease"] for claim in view["claims"]], view["partial"]), (["8"], True), "the view")
+        expect_equal(len(listed_locks(own)), 1201, "the command's own list")
+        add_users(own, "/app/")
+        expect_equal(listed_locks(own, "--user=app:pw"), [("8", True)], "the list of another user")
+        expect("too many file locks" in remote.run("--endpoints", own.url, "--user=app:pw", "locks").stderr, "no note")
 
 
 @test(limit=60)

@@ -1,12 +1,9 @@
-#include "cmd/server/deployment_view.h"
+#include "admin/status/deployment_view.h"
 
-#include "admin/status/deployment.h"
 #include "lib/base/json_writer.h"
 #include "lib/base/text.h"
 #include "lib/kv/author.h"
 #include "lib/proto/wire.h"
-
-#define VALUE_MAX (1 << 20) /* bytes that are read of a single key */
 
 static void add_author(struct json_writer *w, struct bytes author)
 {
@@ -19,11 +16,12 @@ static enum status read_keys(void *arg, struct kv_range_spec spec,
                              struct arena *arena, struct inventory_keys *ret,
                              struct fault *reterr)
 {
+    const struct view_reader *from = arg;
     struct kv_range_result r;
     int64_t revision = 0;
     (void)reterr;
-    spec.value_max = spec.keys.end.size == 0 ? VALUE_MAX : 0;
-    const enum status st = api_view_range(arg, spec, &r, &revision);
+    spec.value_max = spec.keys.end.size == 0 ? VIEW_VALUE_MAX : 0;
+    const enum status st = from->range(from->arg, spec, &r, &revision);
     struct kv_item *items = arena_new(arena, r.items_count + 1, sizeof *items);
     for (size_t i = 0; i < r.items_count; i++) {
         items[i] = r.items[i];
@@ -92,39 +90,18 @@ static void add_deployment(struct json_writer *w, const struct deployment *d)
     }
 }
 
-static enum status write_deployment(struct api_view *v,
-                                    struct overview_cache *cache,
-                                    const char *service, struct json_writer *w)
+enum status deployment_view_read(struct view_reader from, const char *service,
+                                 struct deployment *ret)
 {
-    const struct inventory keys = {service, read_keys, v};
-    struct deployment d;
-    scoped_arena arena = {0};
-    api_view_announce(v, inventory_folder(keys, &arena, ""));
-    const enum status st = deployment_read(keys, &d, NULL);
-    if (st == ST_OK) {
-        /* Only root may see the cluster's machines. */
-        const struct overview *o = cache != NULL && api_view_is_root(v)
-                                       ? overview_cache_get(cache)
-                                       : NULL;
-        if (o != NULL) {
-            deployment_find_agents(&d, service, o);
-        }
-        add_deployment(w, &d);
-    }
-    deployment_fini(&d);
-    return st;
+    return deployment_read((struct inventory){service, read_keys, &from}, ret,
+                           NULL);
 }
 
-enum status deployment_view_write(struct api_view *v,
-                                  struct overview_cache *overview,
-                                  const char *service, struct buf *to)
+void deployment_view_write(const struct deployment *d, struct buf *to)
 {
     scoped_buf json = {0};
     struct json_writer w = {.to = &json};
-    const enum status st = record_is_name(service)
-                               ? write_deployment(v, overview, service, &w)
-                               : ST_INVALID;
+    add_deployment(&w, d);
     json_finish(&w);
     wire_add_bytes(to, 1, buf_bytes(&json));
-    return st;
 }

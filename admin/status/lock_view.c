@@ -1,0 +1,127 @@
+#include "admin/status/lock_view.h"
+
+#include "lib/kv/author.h"
+#include "lib/kv/locks.h"
+#include "lib/proto/wire.h"
+
+#define RECORDS_PER_READ 64
+#define CLAIMS_SIZE_MAX  ((size_t)32 << 20)
+
+/* --- reading the claims --- */
+
+/* Returns false at the first key whose claims do not fit, and omits those. */
+static bool add_claims(struct lock_claims *claims,
+                       const struct kv_range_result *r)
+{
+    for (size_t i = 0; i < r->items_count; i++) {
+        const size_t count = claims->count;
+        lock_claims_add(claims, &r->items[i]);
+        if (claims->size > CLAIMS_SIZE_MAX) {
+            claims->count = count;
+            claims->is_partial = true;
+            return false;
+        }
+    }
+    return true;
+}
+
+static enum status omit_denied(enum status st, struct lock_claims *claims)
+{
+    claims->is_partial |= st == ST_DENIED;
+    return st == ST_DENIED ? ST_OK : st;
+}
+
+static enum status add_records(struct view_reader from,
+                               struct lock_claims *claims)
+{
+    struct kv_range_result r;
+    int64_t revision;
+    enum status st;
+    scoped_buf first = {0};
+    buf_append(&first, KV_LOCKS_PREFIX);
+    do {
+        const struct kv_range_spec spec = {
+            .keys = {buf_bytes(&first), KV_LOCKS_END},
+            .limit = RECORDS_PER_READ,
+            .count_bounded = true,
+            .authors = true};
+        st = from.range(from.arg, spec, &r, &revision);
+    } while (add_claims(claims, &r) && view_next_page(&r, &first));
+    return omit_denied(st, claims);
+}
+
+/* Without all entries, a waiter would be taken for the holder. So this fails if
+ * they do not fit. */
+static enum status add_entries(struct view_reader from, int64_t lease,
+                               struct lock_claims *claims)
+{
+    struct kv_lease_result found;
+    scoped_arena arena = {0};
+    size_t count = 0;
+    enum status st = from.lease(from.arg, lease, &found);
+    struct bytes *keys = arena_new(&arena, found.keys_count + 1, sizeof *keys);
+    for (size_t i = 0; i < found.keys_count; i++) {
+        if (lock_claims_is_entry(found.keys[i], lease)) {
+            keys[count++] = arena_copy(&arena, found.keys[i]);
+        }
+    }
+    for (size_t i = 0; st == ST_OK && i < count; i++) {
+        struct kv_range_result r;
+        int64_t revision;
+        const struct kv_range_spec spec = {.keys.key = keys[i],
+                                           .value_max = VIEW_VALUE_MAX,
+                                           .authors = true,
+                                           .serializable = true};
+        st = from.range(from.arg, spec, &r, &revision);
+        st = add_claims(claims, &r) ? st : ST_TOO_MANY;
+    }
+    return omit_denied(st, claims);
+}
+
+/* In a member, the list of leases makes the replica current, so no lease or
+ * entry costs a round trip to the leader. */
+enum status lock_view_read(struct view_reader from, struct lock_claims *claims)
+{
+    struct kv_lease_result leases;
+    enum status st = omit_denied(from.lease(from.arg, 0, &leases), claims);
+    scoped_buf copy = {0};
+    buf_append(&copy, (struct bytes){(const uint8_t *)leases.ids,
+                                     leases.ids_count * sizeof *leases.ids});
+    const int64_t *ids = (const void *)copy.data;
+    for (size_t i = 0; st == ST_OK && i < leases.ids_count; i++) {
+        st = add_entries(from, ids[i], claims);
+    }
+    return st == ST_OK ? add_records(from, claims) : st;
+}
+
+/* --- the response --- */
+
+static void add_claim(struct buf *to, const struct lock_claim *c)
+{
+    scoped_buf author = {0};
+    kv_author_text(c->author, &author);
+    const size_t mark = wire_begin(to, 2);
+    wire_add_bytes(to, 1, c->name);
+    wire_add_bytes(to, 2, c->key);
+    wire_add_bytes(to, 3, c->value);
+    wire_add_text(to, 4, c->kind);
+    wire_add_number(to, 5, c->is_held);
+    wire_add_number(to, 6, c->is_queued);
+    wire_add_number(to, 7, c->is_shared);
+    wire_add_number(to, 8, c->has_former_name);
+    wire_add_number(to, 9, (uint64_t)c->lease);
+    wire_add_number(to, 10, c->pid);
+    wire_add_bytes(to, 11, c->author);
+    wire_add_bytes(to, 12, buf_bytes(&author));
+    wire_end(to, mark);
+}
+
+void lock_view_write(const struct lock_claims *claims, size_t limit,
+                     struct buf *to)
+{
+    for (size_t i = 0; i < claims->count && (i < limit || limit == 0); i++) {
+        add_claim(to, &claims->all[i]);
+    }
+    wire_add_number(to, 3, claims->count);
+    wire_add_number(to, 4, claims->is_partial);
+}
