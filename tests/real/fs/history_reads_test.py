@@ -261,5 +261,13 @@ def resolving_a_path_from_another_site_shows_progress(base):
         expect(shown.startswith(b"\rfinding the keys: "), shown)
 
 
+@test(limit=60)
+def planning_an_undo_from_another_site_shows_progress(base):
+    with served(base) as (server, roots):
+        shell("mkdir d; echo 1 >d/f", roots[0])
+        shown = terminal.shown([rig.keelfs(), "--endpoints", DistantRelay(server.port).endpoint, "undo", "/d", "--dry-run"])
+        expect(b"\rplanning: " in shown, shown)
+
+
 if __name__ == "__main__":
     tap.main(__doc__, lambda _: rig.NoNode())
