@@ -61,6 +61,13 @@ void fs_input_note_write(struct fs_writing *w)
     }
 }
 
+/* A remote mount takes many seconds to detect an outage, but its connection is
+ * silent from the start. */
+static bool is_silent_since(const struct kv_status *s, int64_t since_ns)
+{
+    return s->received_ns != 0 && s->received_ns < since_ns;
+}
+
 /* /proc does not show every reader's connection to a writer. So during the
  * outage, any failed read counts against an empty value or a hidden writer. */
 void fs_input_note_close(const struct fs_handle *h)
@@ -73,9 +80,15 @@ void fs_input_note_close(const struct fs_handle *h)
     const bool is_suspect = failed || fs_is_outage(w->refused) ||
                             (h->fs->saves.read_failed_ns > h->opened_ns &&
                              (fs_writing_size(w) == 0 || h->users[0] == 0));
-    w->input.is_cut_short =
-        (failed && h->fs->now_ns - w->input.failed_ns < GIVE_UP_NS) ||
-        (is_suspect && !fs_status(h->fs).writable);
+    if (!is_suspect) {
+        w->input.is_cut_short = false;
+        return;
+    }
+    const struct kv_status s = fs_status(h->fs);
+    const bool has_given_up =
+        failed && (h->fs->now_ns - w->input.failed_ns < GIVE_UP_NS ||
+                   is_silent_since(&s, w->input.failed_ns));
+    w->input.is_cut_short = has_given_up || !s.writable;
 }
 
 void fs_input_note_check(struct fs_writing *w)

@@ -311,6 +311,8 @@ struct kv_status {
     int64_t unreachable_since_ns; /* Unix time of the last contact with a
                                      quorum, or of the start; 0: reachable */
     int64_t detection_ms;  /* the longest time from a loss until that is set */
+    int64_t received_ns;   /* monotonic time when a client last received data
+                              from its member; 0: no client, or not connected */
     enum kv_quotas quotas; /* whether prefixes have quotas */
     bool times_go_back;    /* a wrong clock has put commit times out of order */
     bool has_last_known;   /* there is a state for kv_call.last_known */

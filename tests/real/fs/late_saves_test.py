@@ -192,6 +192,22 @@ def a_failed_stat_does_not_discard_a_complete_value_on_a_silent_connection(base)
         expect_equal(retry(read, near + "/d/f"), b"head\ntail\n")
 
 
+@test(limit=200, needs=("ip", "nft", "nsenter"))
+def a_writer_that_lingers_after_its_failed_read_is_discarded_on_a_silent_connection(base):
+    with machines(base) as (net, members, mounts):
+        near, mount = members[0].mounts[0], mounts["remote"]
+        put(near + "/f", OLD)
+        put(near + "/f.in", b"input\n")
+        script = "{ echo head; %s; while cat $0.in &>/dev/null; do :; done; sleep 1.5; } >$0" % EARLY
+        job = paused(script, mount.mounts[0] + "/f")
+        cut(net)
+        job.communicate()
+        net.heal()
+        await_saves([mount])
+        expect_equal(retry(read, near + "/f"), OLD)
+        tap.wait_until(lambda: "failed to save 'f'" in mount.output(), 20, "the line in the log")
+
+
 @test(limit=200, needs=("ip", "nft", "nsenter", "strace"), soak="a commit must take less than half a second")
 def the_next_command_waits_for_a_save_that_a_cut_has_delayed(base):
     """The remote mount has one endpoint, so it keeps its connection through these cuts."""
