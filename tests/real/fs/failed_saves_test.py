@@ -225,7 +225,7 @@ def only_a_missing_value_blocks_a_rename(base):
         expect(re.search(r"failed to save 'd/a\\x0ab' .*program=\S+: Permission denied", log), log)
         expect(re.search(r"refused to rename 'd/log' .*: Permission denied", log), log)
         lines = log.count("failed to save") + log.count("refused to rename")
-        expect_equal(lines + sum(map(int, re.findall(r"(\d+) more failures", log))), 32 + 2)
+        expect_equal(lines + sum(map(int, re.findall(r"(\d+) more failure", log))), 32 + 2)
         expect(not tap.SOAK or log.count("failed to save") < 16, "the rate is not limited")
 
 
