@@ -24,7 +24,8 @@ static bool began_after_open(const struct fs_handle *h, uint32_t process)
 }
 
 /* Follows the reader's output along its pipeline, and then to its parent. */
-void fs_input_note_failure(struct fs *fs, uint32_t thread)
+void fs_input_note_failure(struct fs *fs, uint32_t thread,
+                           bool is_directory_stat)
 {
     scoped_buf found = {.size = 0};
     fs_process_index_editors(fs, &found);
@@ -44,7 +45,10 @@ void fs_input_note_failure(struct fs *fs, uint32_t thread)
                 (piped != 0 ? fs_process_index_matches(h, &piped, 1)
                             : fs_handle_has_user(h, process) &&
                                   (from == 0 || began_after_open(h, from)))) {
-                h->writing->input = (struct fs_input){fs->now_ns, true};
+                struct fs_input *input = &h->writing->input;
+                input->failed_ns = fs->now_ns;
+                input->lacks_data |= !is_directory_stat;
+                input->is_cut_short = true;
             }
         }
         from = process;
@@ -58,6 +62,7 @@ void fs_input_note_write(struct fs_writing *w)
 {
     if (w->input.failed_ns != 0 && fs_status(w->fs).writable) {
         w->input.failed_ns = 0;
+        w->input.lacks_data = false;
     }
 }
 
@@ -86,8 +91,9 @@ void fs_input_note_close(const struct fs_handle *h)
     }
     const struct kv_status s = fs_status(h->fs);
     const bool has_given_up =
-        failed && (h->fs->now_ns - w->input.failed_ns < GIVE_UP_NS ||
-                   is_silent_since(&s, w->input.failed_ns));
+        (failed && h->fs->now_ns - w->input.failed_ns < GIVE_UP_NS) ||
+        /* A shell ignores the failed stat of its working directory. */
+        (w->input.lacks_data && is_silent_since(&s, w->input.failed_ns));
     w->input.is_cut_short = has_given_up || !s.writable;
 }
 

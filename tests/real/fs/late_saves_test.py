@@ -192,6 +192,21 @@ def a_failed_stat_does_not_discard_a_complete_value_on_a_silent_connection(base)
         expect_equal(retry(read, near + "/d/f"), b"head\ntail\n")
 
 
+@test(limit=200, needs=("ip", "nft", "nsenter"), soak="the close must come before the mount detects the outage")
+def a_failed_stat_does_not_discard_a_value_that_is_closed_later(base):
+    with machines(base) as (net, members, mounts):
+        near = members[0].mounts[0]
+        os.mkdir(near + "/d")
+        put(near + "/d/f", OLD)
+        script = "cd $0; { echo head; %s; while [ -d . ]; do :; done; /bin/sleep 1.5; } >f" % EARLY
+        job = paused(script, mounts["remote"].mounts[0] + "/d")
+        cut(net)
+        job.communicate()
+        net.heal()
+        await_saves([mounts["remote"]])
+        expect_equal(retry(read, near + "/d/f"), b"head\n")
+
+
 @test(limit=200, needs=("ip", "nft", "nsenter"))
 def a_writer_that_lingers_after_its_failed_read_is_discarded_on_a_silent_connection(base):
     with machines(base) as (net, members, mounts):
