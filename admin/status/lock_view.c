@@ -72,7 +72,7 @@ static enum status add_entries(struct view_reader from, int64_t lease,
                                            .value_max = VIEW_VALUE_MAX,
                                            .authors = true,
                                            .serializable = true};
-        st = from.range(from.arg, spec, &r, &revision);
+        st = omit_denied(from.range(from.arg, spec, &r, &revision), claims);
         st = add_claims(claims, &r) ? st : ST_TOO_MANY;
     }
     return omit_denied(st, claims);

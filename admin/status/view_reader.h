@@ -13,7 +13,8 @@
 struct view_reader {
     enum status (*range)(void *arg, struct kv_range_spec spec,
                          struct kv_range_result *ret, int64_t *ret_revision);
-    /* With the ID 0, lists all leases. Otherwise it lists that lease's keys. */
+    /* With the ID 0, lists all leases. Otherwise it lists that lease's keys;
+     * the leases are asked for in the order of the list. */
     enum status (*lease)(void *arg, int64_t id, struct kv_lease_result *ret);
     void *arg;
 };

@@ -2,7 +2,9 @@
 """`keelfs ui` computes the views of locks and deployments for a server that lacks them."""
 
 import base64
+import concurrent.futures
 import contextlib
+import http.client
 import json
 import pathlib
 
@@ -24,6 +26,22 @@ def enqueue(endpoint, name):
     lease = json.loads(keelfs(endpoint, "lease", "grant", "600", "-w", "json"))["ID"]
     keelfs(endpoint, "put", "%s/%x" % (name, lease), "", "--lease=%x" % lease)
     return lease
+
+
+def grant(etcd, ids):
+    with contextlib.closing(http.client.HTTPConnection(etcd.url.removeprefix("http://"))) as connection:
+        for lease in ids:
+            connection.request("POST", "/v3/lease/grant", json.dumps({"TTL": 600, "ID": lease}))
+            expect(b"TTL" in connection.getresponse().read(), "lease %d" % lease)
+
+
+@contextlib.contextmanager
+def running_etcd(base):
+    folder, _ = next(stock_etcd.versions(), (None, None))
+    if folder is None:
+        raise tap.Skip("etcd is not installed")
+    with stock_etcd.Etcd(folder, base + "/etcd") as etcd:
+        yield etcd.ready()
 
 
 def view(ui, token, **request):
@@ -61,23 +79,39 @@ def expect_both_views(endpoint):
 
 @test(limit=90)
 def stock_etcd_has_both_views_with_the_rights_of_the_user(base):
-    folder, _ = next(stock_etcd.versions(), (None, None))
-    if folder is None:
-        raise tap.Skip("etcd is not installed")
-    with stock_etcd.Etcd(folder, base + "/etcd") as etcd:
-        claims = expect_both_views(etcd.ready().url)
+    with running_etcd(base) as etcd:
+        grant(etcd, range(1, 150))  # more than two batches
+        claims = expect_both_views(etcd.url)
+        # The holder's lease gets entries that the user may not read.
+        holder = claims[0][1]
+        for name in "abcdefgh":
+            keelfs(etcd.url, "put", "/aaa/%s/%x" % (name, holder), "", "--lease=%x" % holder)
+        claims_of_root = [("/aaa/" + name, holder, True) for name in "abcdefgh"] + claims
         for words in ("user add root:r", "user grant-role root root", "user add app:a", "role add app",
                       "role grant-permission app read /app/ --prefix", "user grant-role app app", "auth enable"):
             keelfs(etcd.url, *words.split())
         with contextlib.closing(Command("--endpoints", etcd.url, "--user=app:a")) as ui:
             shown = view(ui, token := ui.sign_in())
-            # Newer releases of etcd list the leases only for root.
-            expect(shown["partial"] and claims_in(shown) in (claims[:2], []), shown)
+            expect(shown["partial"], shown)
+            if next(stock_etcd.versions())[1] == "3.4.23":  # later releases hide such a lease
+                expect_equal(claims_in(shown), claims[:2], "the user's locks")
             expect("permission denied" in ui.post("/v3/page/view", token, '{"service": "web"}')[1], "the deployment")
         with contextlib.closing(Command("--endpoints", etcd.url, "--user=root:r")) as ui:
             token = ui.sign_in()
             keelfs(etcd.url, "--user=root:r", "user", "passwd", "root", "--interactive=false", input="r\n")
-            expect_equal(claims_in(view(ui, token)), claims, "the locks after a new login")
+            expect_equal(claims_in(view(ui, token)), claims_of_root, "the locks after a new login")
+
+
+@test(limit=200, soak="grants 10,001 leases")
+def too_many_leases_are_refused_with_a_remedy(base):
+    with running_etcd(base) as etcd, contextlib.closing(Command("--endpoints", etcd.url)) as ui:
+        token = ui.sign_in()
+        with concurrent.futures.ThreadPoolExecutor(20) as pool:
+            list(pool.map(lambda first: grant(etcd, range(first, 10000, 20)), range(1, 21)))
+        lease = enqueue(etcd.url, "/job")
+        expect_equal(claims_in(view(ui, token)), [("/job", lease, True)], "the lock among 10,000 leases")
+        grant(etcd, [10000])
+        expect("over 10,000 leases; run 'keelfs locks'" in ui.post("/v3/page/view", token)[1], "no refusal")
 
 
 @test(limit=90)
