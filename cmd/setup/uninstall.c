@@ -238,7 +238,8 @@ static void print_remains(const struct machine *m, const struct buf *settings)
     static const char *const usual[] = {
         "/etc/keelfs",           "/etc/default/keelfs",
         "/var/lib/keelfs",       "/var/backups/keelfs",
-        "/var/lib/keelfs-agent", "/var/lib/keelfs-mount"};
+        "/var/lib/keelfs-agent", "/var/lib/keelfs-mount",
+        "/var/lib/keelfs-share"};
     char dir[PATH_MAX];
     scoped_buf places = {0}, dropped = {0};
     for (size_t i = 0; i < count_of(usual); i++) {

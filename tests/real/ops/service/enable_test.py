@@ -183,6 +183,7 @@ def install_names_the_outdated_units_and_uninstall_waits_for_their_end(_):
         expect_equal(remedies, ["keelfs disable election app", "keelfs share --stop app", "keelfs leave"])
         output = m.say(" && ".join(remedies) + " --force && keelfs uninstall")
         expect(re.search(r"remain in:\n  /etc/keelfs\n  /var/lib/keelfs.left-\d+\n", output), output)
+        expect("\n  /var/lib/keelfs-share\n" in output, "the share's copies are not listed: " + output)
         expect_equal(m.must("find /etc/systemd /etc/default /etc/sysusers.d /usr/local /usr/sbin -name '*keelfs*'; "
                             "systemctl list-units --no-legend 'keelfs*'").strip(), "", "what remains")
         m.say("systemctl start app && systemctl is-active app && touch /cluster/writable")
