@@ -152,14 +152,14 @@ static void add_own_failure(struct phrases *p)
     }
     add(p, SHARE_HELD_BACK,
         say(p,
-            "a change to the shared service %s is held back, because %s%s: the "
+            "a change to the shared service %s is held back, because %s%s; the "
             "edit of %s is only on this machine",
             p->name, outcome_is_bad(outcome) ? "on this machine " : "",
             outcome_is_bad(outcome) ? outcome_text(outcome) : cause, edits),
         say(p,
-            "correct it here; to take it back: %s --reset; to try it again: %s "
-            "--publish",
-            p->command, p->command));
+            "correct it here; for the cause: journalctl -u keelfs-share@%s; to "
+            "take it back: %s --reset; to try it again: %s --publish",
+            word(p, p->name), p->command, p->command));
 }
 
 static void add_other_failures(struct phrases *p)
