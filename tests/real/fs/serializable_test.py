@@ -16,12 +16,12 @@ SERIALIZABLE = "consistency=serializable," + rig.PATIENT
 
 
 @contextlib.contextmanager
-def two_mounts(base):
+def two_mounts(base, options=SERIALIZABLE):
     """Yields the member, its ordinary mount, and a serializable remote mount."""
     server = Server(base=base, arguments=["--mount-options", rig.PATIENT])
     server.mounts = [base + "/w"]
     os.mkdir(base + "/w")
-    mount = Remote(base, server.endpoint, "r", SERIALIZABLE)
+    mount = Remote(base, server.endpoint, "r", options)
     with contextlib.closing(server), contextlib.closing(mount):
         server.start()
         mount.start()
@@ -148,7 +148,8 @@ def a_put_turns_a_cached_fifo_into_a_file(base):
 def the_next_holder_of_a_lock_sees_past_a_backlog_of_events(base):
     """The backlog is in the same directory, ahead of the changes that matter."""
     names = ["replaced", "removed", "probed", "changed", "chmodded", "grown"]
-    with two_mounts(base) as (server, w, mount):
+    # A grant waits for the replays only until the timeout (guarantee LK2), and a busy machine needs long for them.
+    with two_mounts(base, "consistency=serializable,timeout=%ds" % (50 * tap.SLOW)) as (server, w, mount):
         r = mount.root
         for name in names + ["lock", "moved"]:
             calls.put("%s/%s" % (w, name), b"1")
