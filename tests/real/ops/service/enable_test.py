@@ -179,6 +179,7 @@ def install_names_the_outdated_units_and_uninstall_waits_for_their_end(_):
         m.say("set -e\n" + "\n".join(re.findall(r"(?m)^  (systemctl .*)", output)))
         expect("restart" not in m.say("keelfs install"), "units are named after their restart")
 
+        m.say("install -D /dev/null /var/lib/keelfs-share/app/replaced/20270101-000000/etc/app/conf")  # as --reset leaves
         remedies = re.findall(r"running: (.*)", m.say("! keelfs uninstall 2>&1"))
         expect_equal(remedies, ["keelfs disable election app", "keelfs share --stop app", "keelfs leave"])
         output = m.say(" && ".join(remedies) + " --force && keelfs uninstall")
