@@ -78,14 +78,14 @@ static void *watch_for_ever(void *arg)
     (void)sem_post(&w->has_own_files);
     for (;; (void)sleep(1)) {
         const int fd = open(buf_text(&w->path), O_RDONLY | O_CLOEXEC);
-        if (fd < 0) {
-            continue;
+        if (fd >= 0) {
+            do {
+                (void)eventfd_write(w->eventfd, 1);
+            } while (read(fd, ignored, sizeof ignored) > 0 || errno == EINTR);
+            (void)close(fd);
         }
-        do {
-            (void)eventfd_write(w->eventfd, 1);
-        } while (read(fd, ignored, sizeof ignored) > 0 || errno == EINTR);
+        /* The directory can come and go between two attempts. */
         (void)eventfd_write(w->eventfd, 1);
-        (void)close(fd);
     }
     return NULL;
 }

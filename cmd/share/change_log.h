@@ -10,7 +10,7 @@ int change_log_list(const char *mount, const char *directory,
                     void (*on_key)(void *arg, char *key, int64_t revision),
                     void *arg);
 /* Starts a thread that adds to the eventfd after each change, and whenever it
- * may have missed one. */
+ * may have missed one: each second while the log cannot be opened. */
 int change_log_watch(const char *mount, const char *directory, int eventfd);
 
 #endif

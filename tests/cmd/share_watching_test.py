@@ -99,6 +99,22 @@ def a_share_on_a_remote_mount_sees_its_own_first_copy(base):
                     share.settle()
 
 
+@test(limit=60)
+def a_source_that_vanishes_right_after_its_first_copy_is_reported(base):
+    """Its log cannot be opened before the copy, nor after the removal."""
+    with mounted(base) as root:
+        fill(base + "/etc", "conf")
+        with Share(base, root, root + "/app", base + "/etc") as share:
+            expect(share.starts(), share.output())
+            share.settle()
+            os.rename(root + "/app", root + "/gone")
+            tap.wait_until(share.problems, 15, "a problem")
+            expect("missing or empty in the cluster" in share.field("findings"), share.field("findings"))
+            os.rename(root + "/gone", root + "/app")
+            tap.wait_until(lambda: not share.problems(), 15, "the end of the problem")
+            expect_equal(share.read("conf"), b"0")
+
+
 @test(limit=900)  # the first run builds that release
 def a_share_works_on_a_mount_of_0_11(base):
     """After an upgrade, the share restarts before the mount does."""
