@@ -2,6 +2,8 @@
 
 #include "fs/file/failed_reads.h"
 
+#include <unistd.h>
+
 #include "fs/file/overdue.h"
 #include "fs/file/process_index.h"
 
@@ -23,9 +25,15 @@ static bool began_after_open(const struct fs_handle *h, uint32_t process)
            process - h->newest - 1 < h->fs->system.newest() - h->newest;
 }
 
+static bool opens_to_read(const struct fs *fs, uint32_t thread)
+{
+    const int opens =
+        fs->system.opens != NULL ? fs->system.opens(thread) : FS_OPENS_UNSEEN;
+    return opens != FS_OPENS_UNSEEN && (opens & R_OK) != 0;
+}
+
 /* Follows the reader's output along its pipeline, and then to its parent. */
-void fs_input_note_failure(struct fs *fs, uint32_t thread,
-                           bool is_directory_stat)
+void fs_input_note_failure(struct fs *fs, uint32_t thread, bool is_stat)
 {
     scoped_buf found = {.size = 0};
     fs_process_index_editors(fs, &found);
@@ -47,7 +55,7 @@ void fs_input_note_failure(struct fs *fs, uint32_t thread,
                                   (from == 0 || began_after_open(h, from)))) {
                 struct fs_input *input = &h->writing->input;
                 input->failed_ns = fs->now_ns;
-                input->lacks_data |= !is_directory_stat;
+                input->lacks_data |= !is_stat || opens_to_read(fs, thread);
                 input->is_cut_short = true;
             }
         }
@@ -92,7 +100,7 @@ void fs_input_note_close(const struct fs_handle *h)
     const struct kv_status s = fs_status(h->fs);
     const bool has_given_up =
         (failed && h->fs->now_ns - w->input.failed_ns < GIVE_UP_NS) ||
-        /* A shell ignores the failed stat of its working directory. */
+        /* A shell ignores a failed stat, as in a search of the PATH. */
         (w->input.lacks_data && is_silent_since(&s, w->input.failed_ns));
     w->input.is_cut_short = has_given_up || !s.writable;
 }

@@ -7,8 +7,7 @@
 #include "fs/file/handle.h"
 
 /* Called before the thread learns that its read has timed out. */
-void fs_input_note_failure(struct fs *fs, uint32_t thread,
-                           bool is_directory_stat);
+void fs_input_note_failure(struct fs *fs, uint32_t thread, bool is_stat);
 /* A write after the outage shows that the writer has gone on. */
 void fs_input_note_write(struct fs_writing *w);
 /* Called when a close of the handle arrives. */

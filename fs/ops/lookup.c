@@ -287,6 +287,7 @@ void fs_lookup(fuse_req_t req, fuse_ino_t parent, const char *name)
     if (c == NULL) {
         return;
     }
+    c->is_stat = true;
     fs->has_hidden_users |= fs->system.is_hidden != NULL &&
                             fs->system.is_hidden(c->who.uid, c->who.thread);
     const int error = fs_target_resolve(c, &c->target, parent, name);

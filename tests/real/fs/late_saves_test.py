@@ -196,15 +196,23 @@ def a_failed_stat_does_not_discard_a_complete_value_on_a_silent_connection(base)
 def a_failed_stat_does_not_discard_a_value_that_is_closed_later(base):
     with machines(base) as (net, members, mounts):
         near = members[0].mounts[0]
-        os.mkdir(near + "/d")
-        put(near + "/d/f", OLD)
-        script = "cd $0; { echo head; %s; while [ -d . ]; do :; done; /bin/sleep 1.5; } >f" % EARLY
-        job = paused(script, mounts["remote"].mounts[0] + "/d")
+        steps = {"directory": "while [ -d . ]; do :; done", "file": "while [ -e f.in ]; do :; done",
+                 "search": "/bin/sleep 1; /usr/bin/env PATH=$0/bin:$PATH true"}
+        jobs = []
+        for name, step in steps.items():
+            os.mkdir(near + "/" + name)
+            for file in "f", "f.in":
+                put("%s/%s/%s" % (near, name, file), OLD)
+            script = "cd $0; { echo head; %s; %s; /bin/sleep 1.5; } >f" % (EARLY, step)
+            jobs.append(paused(script, mounts["remote"].mounts[0] + "/" + name))
         cut(net)
-        job.communicate()
+        for job in jobs:
+            os.write(job.stdin.fileno(), b"\n")
+        for job in jobs:
+            job.communicate()
         net.heal()
         await_saves([mounts["remote"]])
-        expect_equal(retry(read, near + "/d/f"), b"head\n")
+        expect_equal({name: retry(read, "%s/%s/f" % (near, name)) for name in steps}, dict.fromkeys(steps, b"head\n"))
 
 
 @test(limit=200, needs=("ip", "nft", "nsenter"))
