@@ -50,20 +50,42 @@ static enum status add_records(struct view_reader from,
     return omit_denied(st, claims);
 }
 
-/* Without all entries, a waiter would be taken for the holder. So this fails if
- * they do not fit. */
-static enum status add_entries(struct view_reader from, int64_t lease,
-                               struct lock_claims *claims)
+struct entries {
+    struct arena arena;
+    struct buf keys; /* as struct bytes */
+    size_t size;     /* of all keys */
+};
+
+static enum status find_entries(struct view_reader from, int64_t lease,
+                                struct entries *to)
 {
     struct kv_lease_result found;
-    scoped_arena arena = {0};
-    size_t count = 0;
-    enum status st = from.lease(from.arg, lease, &found);
-    struct bytes *keys = arena_new(&arena, found.keys_count + 1, sizeof *keys);
+    const enum status st = from.lease(from.arg, lease, &found);
     for (size_t i = 0; i < found.keys_count; i++) {
         if (lock_claims_is_entry(found.keys[i], lease)) {
-            keys[count++] = arena_copy(&arena, found.keys[i]);
+            const struct bytes key = arena_copy(&to->arena, found.keys[i]);
+            buf_append(&to->keys,
+                       (struct bytes){(const uint8_t *)&key, sizeof key});
+            to->size += sizeof key + key.size;
         }
+        if (to->size > CLAIMS_SIZE_MAX) {
+            return ST_TOO_MANY;
+        }
+    }
+    return st;
+}
+
+/* Without all entries, a waiter would be taken for the holder. So this fails if
+ * they do not fit. */
+static enum status add_entries(struct view_reader from,
+                               const struct entries *entries,
+                               struct lock_claims *claims)
+{
+    const struct bytes *keys = (const void *)entries->keys.data;
+    const size_t count = entries->keys.size / sizeof *keys;
+    enum status st = ST_OK;
+    if (from.announce != NULL) {
+        from.announce(from.arg, keys, count);
     }
     for (size_t i = 0; st == ST_OK && i < count; i++) {
         struct kv_range_result r;
@@ -75,7 +97,7 @@ static enum status add_entries(struct view_reader from, int64_t lease,
         st = omit_denied(from.range(from.arg, spec, &r, &revision), claims);
         st = add_claims(claims, &r) ? st : ST_TOO_MANY;
     }
-    return omit_denied(st, claims);
+    return st;
 }
 
 /* In a member, the list of leases makes the replica current, so no lease or
@@ -88,9 +110,13 @@ enum status lock_view_read(struct view_reader from, struct lock_claims *claims)
     buf_append(&copy, (struct bytes){(const uint8_t *)leases.ids,
                                      leases.ids_count * sizeof *leases.ids});
     const int64_t *ids = (const void *)copy.data;
+    struct entries entries = {.size = 0};
     for (size_t i = 0; st == ST_OK && i < leases.ids_count; i++) {
-        st = add_entries(from, ids[i], claims);
+        st = omit_denied(find_entries(from, ids[i], &entries), claims);
     }
+    st = st == ST_OK ? add_entries(from, &entries, claims) : st;
+    arena_fini(&entries.arena);
+    buf_fini(&entries.keys);
     return st == ST_OK ? add_records(from, claims) : st;
 }
 

@@ -16,6 +16,9 @@ struct view_reader {
     /* With the ID 0, lists all leases. Otherwise it lists that lease's keys;
      * the leases are asked for in the order of the list. */
     enum status (*lease)(void *arg, int64_t id, struct kv_lease_result *ret);
+    /* Says that the next reads, until one fails for another reason than the
+     * user's rights, differ only in these keys. May be NULL. */
+    void (*announce)(void *arg, const struct bytes *keys, size_t count);
     void *arg;
 };
 

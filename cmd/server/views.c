@@ -20,7 +20,8 @@ static enum status read_lease(void *arg, int64_t id,
 
 static struct view_reader reader_of(struct api_view *v)
 {
-    return (struct view_reader){read_range, read_lease, v};
+    return (struct view_reader){
+        .range = read_range, .lease = read_lease, .arg = v};
 }
 
 /* Keeps the claims whose keys or lock records the caller may read. */

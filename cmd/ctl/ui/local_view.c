@@ -33,13 +33,15 @@ struct local_view {
     enum status status; /* once it is done */
     struct buf response;
 
-    struct read single, leases[READS_MAX];
+    struct read single, ahead[READS_MAX];
     struct read *batch; /* one of those two */
     size_t batch_count, pending_count;
     const struct channel_call *failed; /* the last read, if it has failed */
     struct arena results;              /* of the last read */
     struct buf ids;                    /* of all leases, as int64_t */
     size_t leases_taken;
+    const struct bytes *keys; /* that were announced */
+    size_t keys_count, keys_taken;
 };
 
 /* --- on the fiber --- */
@@ -75,6 +77,41 @@ static enum status take_reply(struct local_view *v, const struct read *r,
                              : status_of_text(bytes_of(r->call.why), ST_IO);
 }
 
+static void announce(void *arg, const struct bytes *keys, size_t count)
+{
+    struct local_view *v = arg;
+    v->keys = keys;
+    v->keys_count = count;
+    v->keys_taken = 0;
+}
+
+static void write_range(struct read *r, const struct kv_range_spec *spec)
+{
+    message_write_range(begin_read(r, "/etcdserverpb.KV/Range"), spec, false);
+}
+
+/* Announced keys are read in batches. */
+static const struct read *await_range(struct local_view *v,
+                                      struct kv_range_spec spec)
+{
+    if (v->keys_taken == v->keys_count) {
+        write_range(&v->single, &spec);
+        await(v, &v->single, 1);
+        return &v->single;
+    }
+    const size_t at = v->keys_taken++;
+    must(bytes_equal(spec.keys.key, v->keys[at]));
+    if (at % READS_MAX == 0) {
+        size_t count = 0;
+        for (; count < READS_MAX && at + count < v->keys_count; count++) {
+            spec.keys.key = v->keys[at + count];
+            write_range(&v->ahead[count], &spec);
+        }
+        await(v, v->ahead, count);
+    }
+    return &v->ahead[at % READS_MAX];
+}
+
 static enum status read_range(void *arg, struct kv_range_spec spec,
                               struct kv_range_result *ret,
                               int64_t *ret_revision)
@@ -84,10 +121,7 @@ static enum status read_range(void *arg, struct kv_range_spec spec,
     struct bytes reply = BYTES_NONE;
     /* Unlike in a member, no earlier read has made the replica current. */
     spec.serializable = false;
-    message_write_range(begin_read(&v->single, "/etcdserverpb.KV/Range"), &spec,
-                        false);
-    await(v, &v->single, 1);
-    enum status st = take_reply(v, &v->single, &reply);
+    enum status st = take_reply(v, await_range(v, spec), &reply);
     st = st == ST_OK ? message_read_header(reply, &header) : st;
     st = st == ST_OK ? message_read_range(&v->results, reply, &spec, ret) : st;
     if (st != ST_OK) {
@@ -132,13 +166,13 @@ static enum status read_next_lease(struct local_view *v,
         size_t count = 0;
         for (; count < READS_MAX && at + count < leases_count(v); count++) {
             struct buf *request = begin_read(
-                &v->leases[count], "/etcdserverpb.Lease/LeaseTimeToLive");
+                &v->ahead[count], "/etcdserverpb.Lease/LeaseTimeToLive");
             wire_add_number(request, 1, (uint64_t)ids[at + count]);
             wire_add_number(request, 2, true); /* with its keys */
         }
-        await(v, v->leases, count);
+        await(v, v->ahead, count);
     }
-    const enum status st = take_reply(v, &v->leases[at % READS_MAX], &reply);
+    const enum status st = take_reply(v, &v->ahead[at % READS_MAX], &reply);
     return st == ST_OK
                ? message_read_lease(&v->results, reply, KV_LEASE_TTL, ret)
                : st;
@@ -185,7 +219,7 @@ static enum status write_deployment(struct local_view *v,
 static void run(void *arg)
 {
     struct local_view *v = arg;
-    const struct view_reader from = {read_range, read_lease, v};
+    const struct view_reader from = {read_range, read_lease, announce, v};
     v->status =
         v->service.size == 0 ? write_locks(v, from) : write_deployment(v, from);
     v->state = VIEW_DONE;
@@ -281,7 +315,7 @@ void local_view_free(struct local_view *v)
     fiber_free(v->fiber);
     read_fini(&v->single);
     for (size_t i = 0; i < READS_MAX; i++) {
-        read_fini(&v->leases[i]);
+        read_fini(&v->ahead[i]);
     }
     buf_fini(&v->service);
     buf_fini(&v->response);

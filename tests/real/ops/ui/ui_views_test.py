@@ -102,6 +102,16 @@ def stock_etcd_has_both_views_with_the_rights_of_the_user(base):
             expect_equal(claims_in(view(ui, token)), claims_of_root, "the locks after a new login")
 
 
+@test(limit=90)
+def entries_in_several_batches_keep_their_order(base):
+    with running_etcd(base) as etcd, contextlib.closing(Command("--endpoints", etcd.url)) as ui:
+        leases = range(150, 0, -1)
+        grant(etcd, leases)
+        for lease in leases:
+            keelfs(etcd.url, "put", "/job/%x" % lease, "", "--lease=%x" % lease)
+        expect_equal(claims_in(view(ui, ui.sign_in())), [("/job", lease, lease == leases[0]) for lease in leases])
+
+
 @test(limit=200, soak="grants 10,001 leases")
 def too_many_leases_are_refused_with_a_remedy(base):
     with running_etcd(base) as etcd, contextlib.closing(Command("--endpoints", etcd.url)) as ui:
