@@ -103,31 +103,32 @@ static const char *choice(struct phrases *p)
 
 /* --- losing track --- */
 
-static void add_loss(struct phrases *p, enum lost_cause lost)
+static void add_loss(struct phrases *p, const struct decision *d)
 {
     static const char *const causes[] = {
         [LOST_OLD_FILES] = "its files here are older than its records",
         [LOST_OLD_LEDGER] = "its records here are older than its files",
-        [LOST_OLD_CLUSTER] = "the cluster was restored or replaced",
-        [LOST_LOCAL_ROOT] = "a shared path is missing or empty here",
-        [LOST_SHARED_ROOT] =
-            "a shared path is missing or empty in the cluster"};
-    const struct share_root *root = p->runner->world.ledger.roots;
-    const char *remedy = choice(p);
-    if (lost == LOST_LOCAL_ROOT) {
+        [LOST_OLD_CLUSTER] =
+            "the cluster or its copy was restored or replaced"};
+    const char *path = p->runner->world.ledger.roots[d->lost_root].local;
+    const char *cause, *remedy;
+    if (d->lost == LOST_LOCAL_ROOT) {
+        cause = say(p, "%s is missing or empty here", path);
         remedy = say(p, "to get the shared files back: %s --reset", p->command);
-    } else if (lost == LOST_SHARED_ROOT) {
-        remedy = say(p,
-                     "on one machine: keelfs undo %s; or give all machines "
-                     "this one's files: %s --publish",
-                     word(p, p->runner->source.roots[0].key), p->command);
+    } else if (d->lost == LOST_SHARED_ROOT) {
+        cause = say(p, "%s is missing or empty in the cluster", path);
+        remedy =
+            say(p,
+                "on one machine: keelfs undo %s; or give all machines "
+                "this one's files: %s --publish",
+                word(p, p->runner->source.roots[d->lost_root].key), p->command);
+    } else {
+        cause = causes[d->lost];
+        remedy = choice(p);
     }
     add(p, SHARE_LOST_TRACK,
-        say(p,
-            "the share %s of %s%s changes nothing on this machine, because %s",
-            p->name, root->local,
-            p->runner->world.ledger.roots_count > 1 ? " and more" : "",
-            causes[lost]),
+        say(p, "the share %s changes nothing on this machine, because %s",
+            p->name, cause),
         remedy);
 }
 
@@ -356,7 +357,7 @@ void findings_of_decision(struct runner *r, struct buf *to)
     struct phrases p;
     begin(&p, r, to);
     if (d->state == SHARE_LOST) {
-        add_loss(&p, d->lost);
+        add_loss(&p, d);
     } else if (d->state != SHARE_UNINSTALLED) {
         const size_t size = to->size;
         add_own_failure(&p);

@@ -100,6 +100,22 @@ void orders_let_finish(const struct share_settings *s)
 
 /* --- --reset and --publish --- */
 
+/* A missing source returns with the bases, which are in `tried`. The edits are
+ * published after that. */
+static void preview_return(struct runner *r, const struct share_path *p)
+{
+    const bool is_missing = p->shared.kind == ENTRY_NONE;
+    const bool is_root = p->key[1] == '\0';
+    const bool is_edited =
+        p->package != PACKAGE_PRISTINE && !entry_equal(&p->local, &p->tried);
+    if (is_missing && is_root) {
+        differences_print(r, p->key, &p->shared, &p->local, false);
+    } else if (is_edited) {
+        differences_print(r, p->key, is_missing ? &p->tried : &p->shared,
+                          &p->local, false);
+    }
+}
+
 /* It runs the rules on a copy of the share's ledger, which it does not save.
  * Returns whether the order replaces more than the share would by itself. */
 static bool preview(struct runner *r, enum share_order order)
@@ -126,10 +142,12 @@ static bool preview(struct runner *r, enum share_order order)
     ledger_each(p, &w->ledger)
     {
         const bool is_reset = order == ORDER_RESET;
+        if (d.lost == LOST_SHARED_ROOT && !is_reset) {
+            preview_return(r, p);
+        }
         const bool is_shown =
-            d.state == SHARE_LOST
-                ? !is_reset && p->shared.kind == ENTRY_NONE && p->key[1] == '\0'
-                : p->state == (is_reset ? PATH_INCOMING : PATH_EDITED);
+            d.state != SHARE_LOST &&
+            p->state == (is_reset ? PATH_INCOMING : PATH_EDITED);
         if (is_shown) {
             differences_print(r, p->key, is_reset ? &p->local : &p->shared,
                               is_reset ? &p->shared : &p->local, is_reset);

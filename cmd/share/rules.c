@@ -182,6 +182,7 @@ static enum lost_cause find_loss(struct deliberation *d)
     enum lost_cause lost = LOST_NOT;
     for (size_t i = 0; i < d->ledger->roots_count && lost == LOST_NOT; i++) {
         lost = find_missing_root(d, i);
+        d->made.lost_root = i;
     }
     return lost != LOST_NOT ? lost : d->ledger->lost;
 }

@@ -101,6 +101,7 @@ struct decision {
     int64_t retry_ns; /* when to decide again at the latest, or 0 */
 
     enum lost_cause lost;
+    size_t lost_root; /* the first that is missing, if that is the cause */
     size_t counts[PATH_STATES];
     struct share_version version;
     enum shared_files judged;

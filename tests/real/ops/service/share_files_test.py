@@ -187,6 +187,46 @@ def a_missing_directory_is_not_an_edit(base):
             expect_sides(share, files)
 
 
+@test(limit=120)
+def an_edit_is_tried_when_a_missing_source_is_published_again(base):
+    files = {"conf": b"0\n", "other": b"1\n"}
+    with sharing(base, files, TRIAL="yes") as share:
+        shutil.rmtree(share.source)
+        share.settle("share_lost_track")
+        put(share.directory + "/conf", b"typo\n")
+        expect_equal(share.order("publish"), ["share_held_back"], "the problems")
+        expect_sides(share, {**files, "conf": b"typo\n"}, files)
+
+
+@test(limit=120, soak="waits for two trials")
+def a_machine_that_was_off_follows_a_source_that_was_published_again(base):
+    files = {"conf": b"0\n", "other": b"1\n"}
+    fill(base + "/second", files)
+    with sharing(base, files, TRIAL="yes") as share, \
+            Share(base, base + "/a", share.source, base + "/second", TRIAL="yes") as second:
+        second.settle()
+        put(share.directory + "/conf", b"1\n")  # its trial raises the verdict's serial
+        second.reload("an edit")
+        share.settle()
+        with stopped(second):
+            shutil.rmtree(share.source)
+            share.settle("share_lost_track")
+            put(share.directory + "/conf", b"new\n")
+            expect_equal(share.order("publish"), [], "the problems")
+        second.settle()
+        expect_sides(second, {**files, "conf": b"new\n"})
+
+
+@test(limit=90)
+def the_warning_names_the_path_that_is_missing(base):
+    fill(base + "/etc", {"default": b"0\n"})
+    with sharing(base, {"conf": b"0\n"}, DIRECTORY2=base + "/etc/default", SOURCE2=base + "/a/default") as share:
+        os.unlink(base + "/a/default")
+        share.settle("share_lost_track")
+        for text in base + "/etc/default is missing or empty in the cluster", "keelfs undo /default;":
+            expect(text in share.field("findings"), share.field("findings"))
+
+
 @test(limit=90)
 def a_release_that_has_replaced_the_directory_is_not_overwritten(base):
     with sharing(base, OLD) as share:
