@@ -22,7 +22,7 @@ tap.TESTS.clear()  # those of the imported files
 SERVICES = types.SimpleNamespace(title="tutorial", packages="nginx redis-server", script="prepare() { :; }; edit() { :; }\n")
 
 
-def follow(*pages):
+def follow(*pages, is_installed=False):
     image = Image()
     image.provide([SERVICES])
     with contextlib.ExitStack() as stack:
@@ -42,6 +42,8 @@ def follow(*pages):
             shells[m.name] = stack.enter_context(contextlib.closing(entered(number, m)))
         for shell in shells.values():
             shell.wait("systemctl is-active nginx && systemctl is-active redis-server")
+            if is_installed:
+                shell.run("/root/keelfs install")
         wrong = [report for page in pages for report in run_page(shells, page, {})]
         tap.expect(not wrong, "\n".join(wrong))
 
@@ -53,7 +55,7 @@ def the_tutorial_works(_):
 
 @tap.test(limit=600, soak="the tutorial has most of its commands")
 def the_guide_to_sharing_works(_):
-    follow(("guides/SERVICES.md", None, "Recipes"))
+    follow(("guides/SERVICES.md", None, "Recipes"), is_installed=True)
 
 
 @tap.test(limit=600, soak="the tutorial has the same commands")

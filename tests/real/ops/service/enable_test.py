@@ -84,7 +84,7 @@ def a_failed_election_leaves_the_service_as_it_was(_):
 @in_the_soak
 def a_failed_rendering_reloads_the_earlier_file(_):
     with cluster(1, share=None) as (m,):
-        m.say("keelfs put /conf/a typo")
+        m.say("mkdir /cluster/conf && keelfs put /conf/a typo")
         fails_without_a_trace(m, "keelfs enable rendering pool /conf/ --to /etc/app/conf --each {value} "
                               "--reload 'systemctl restart app'", "--reload failed.*as it was before")
         m.runs("local")
@@ -159,7 +159,7 @@ def settings_change_one_at_a_time_and_a_failure_restores_them(_):
         m.say("touch /refused && cd /etc && keelfs enable rendering pool --to other --command 'echo new' --check ''")
         m.say("grep -x new /etc/other && grep -x '# mine' /etc/keelfs/render/pool.env")
 
-        for words, pattern in (("election ap", "ap.service is missing"), ("election app --to x", "has no --to"),
+        for words, pattern in (("election ap", "no service or package called ap"), ("election app --to x", "has no --to"),
                                ("election ../app", "cannot be the name"), ("election app x", "usage"),
                                ("election app --kind Job", "'daemon' or 'job'"), ("leader app", "give 'election'"),
                                ("registration cron", "usage"), ("rendering x /x/ --to /x", "usage")):
