@@ -100,8 +100,8 @@ void orders_let_finish(const struct share_settings *s)
 
 /* --- --reset and --publish --- */
 
-/* A missing source returns with the bases, which are in `tried`. The edits are
- * published after that. */
+/* A missing source returns with the local versions. The other machines probably
+ * have the bases, which are in `tried`. */
 static void preview_return(struct runner *r, const struct share_path *p)
 {
     const bool is_missing = p->shared.kind == ENTRY_NONE;

@@ -29,20 +29,6 @@ bool seeding_is_due(const struct source *s, size_t root)
     return top->shared.kind == ENTRY_NONE || is_empty;
 }
 
-/* A base whose contents are lost gives way to the local version. */
-static const struct entry *version_of(const struct side *s,
-                                      const struct share_path *p)
-{
-    scoped_buf contents = {0};
-    const bool has_base = (s->ledger->joined >> key_root(p->key) & 1) != 0;
-    if (!has_base || entry_equal(&p->base, &p->local)) {
-        return &p->local;
-    }
-    const bool is_lost = entry_has_contents(&p->base) &&
-                         blobs_get(s->blobs, &p->base, &contents) != 0;
-    return is_lost ? &p->local : &p->base;
-}
-
 /* --- the directories above --- */
 
 static bool is_behind_private_directory(const char *path)
@@ -64,8 +50,7 @@ static enum status make_parents(const struct source *s, size_t root,
                                 struct fault *reterr)
 {
     const struct share_root *r = &s->side.ledger->roots[root];
-    const struct entry *top =
-        version_of(&s->side, ledger_root(s->side.ledger, root));
+    const struct entry *top = &ledger_root(s->side.ledger, root)->local;
     const bool needs_cover =
         (top->mode & S_IRWXO) != 0 && is_behind_private_directory(r->local);
     scoped_buf parent = {0};
@@ -97,12 +82,8 @@ static enum status make_parents(const struct source *s, size_t root,
 static int copy_path(const struct side *s, const struct share_path *p,
                      struct place at)
 {
-    const struct entry *version = version_of(s, p);
-    if (version->kind == ENTRY_NONE) {
-        return 0;
-    }
-    const struct file_access access = side_source_access(s, p->key, version);
-    return side_create(s, at, version, &access, NULL, NULL);
+    const struct file_access access = side_source_access(s, p->key, &p->local);
+    return side_create(s, at, &p->local, &access, NULL, NULL);
 }
 
 /* Only root can enter `top` until its owners and mode are set, at the end. */
@@ -110,7 +91,6 @@ static int fill(const struct source *s, const struct share_path *root,
                 enum share_owners owners, int top)
 {
     const struct ledger *l = s->side.ledger;
-    const struct entry *version = version_of(&s->side, root);
     struct share_path *p = NULL;
     uint64_t done = 0, all = 0;
     int error = top >= 0 && fchmod(top, 0700) == 0 ? 0 : errno;
@@ -122,11 +102,14 @@ static int fill(const struct source *s, const struct share_path *root,
         all++;
     }
     while (error == 0 && (p = ledger_next_below(l, root->key, p)) != NULL) {
-        error = copy_path(&s->side, p, (struct place){top, key_rest(p->key)});
+        if (p->local.kind != ENTRY_NONE) {
+            error =
+                copy_path(&s->side, p, (struct place){top, key_rest(p->key)});
+        }
         progress_moved(NULL, ++done, all);
     }
-    if (error == 0 && (fchown(top, version->uid, version->gid) != 0 ||
-                       fchmod(top, version->mode) != 0)) {
+    if (error == 0 && (fchown(top, root->local.uid, root->local.gid) != 0 ||
+                       fchmod(top, root->local.mode) != 0)) {
         error = errno;
     }
     (void)close(top);
@@ -142,10 +125,9 @@ static int copy_beside(const struct source *s, const struct share_path *root,
     buf_printf(&name, STAGE_PREFIX "%s-%.100s", s->side.machine, at.name);
     const struct place copy = {at.directory, buf_text(&name)};
     (void)tree_remove(copy.directory, copy.name);
-    const struct entry *version = version_of(&s->side, root);
     int error;
-    if (version->kind == ENTRY_FILE) {
-        struct entry closed = *version;
+    if (root->local.kind == ENTRY_FILE) {
+        struct entry closed = root->local;
         const struct file_access access =
             side_source_access(&s->side, root->key, &closed);
         closed.mode = 0600;

@@ -187,15 +187,22 @@ def a_missing_directory_is_not_an_edit(base):
             expect_sides(share, files)
 
 
-@test(limit=120)
-def an_edit_is_tried_when_a_missing_source_is_published_again(base):
+@test(limit=120, soak="waits for a trial")
+def a_typo_in_a_source_that_is_published_again_reaches_no_other_service(base):
     files = {"conf": b"0\n", "other": b"1\n"}
-    with sharing(base, files, TRIAL="yes") as share:
-        shutil.rmtree(share.source)
-        share.settle("share_lost_track")
-        put(share.directory + "/conf", b"typo\n")
-        expect_equal(share.order("publish"), ["share_held_back"], "the problems")
-        expect_sides(share, {**files, "conf": b"typo\n"}, files)
+    fill(base + "/second", files)
+    with sharing(base, {**files, "secret": b"2\n"}, TRIAL="yes") as share, \
+            Share(base, base + "/a", share.source, base + "/second", TRIAL="yes") as second:
+        second.settle()
+        with stopped(second):
+            shutil.rmtree(share.source)
+            share.settle("share_lost_track")
+            os.unlink(share.directory + "/secret")
+            put(share.directory + "/conf", b"typo\n")
+            expect_equal((share.order("publish"), share.field("differs")), (["share_held_back"], "yes"), "the result")
+        expect_equal(tree(share.source), {**files, "conf": b"typo\n"}, "the shared files")
+        second.settle("share_held_back")
+        expect_equal((second.read("conf"), "typo" in second.loads()), (b"0\n", False), "the second machine")
 
 
 @test(limit=120, soak="waits for two trials")
