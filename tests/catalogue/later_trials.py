@@ -23,7 +23,7 @@ CRASH = """systemctl kill --signal KILL $daemon; sleep 1
 [[ $(systemctl show -P Restart $daemon) != no ]] || systemctl restart $unit $daemon"""
 # Those that a user names, and those with files in the directory.
 PACKAGES = """{ printf '%s\\n' $packages; dpkg -S "$directory" 2>/dev/null | cut -d/ -f1 | tr -s ',: ' '\\n'; } | sort -u"""
-FILES = """find "$directory/" ! -type d ! -name '*.dpkg-*' ! -name '*.ucf-*'"""
+FILES = """find -H "$directory" ! -type d ! -name '*.dpkg-*' ! -name '*.ucf-*'"""
 PUBLISH = "keelfs share $name --publish"
 
 

@@ -58,7 +58,7 @@ class ServiceMachine(machines.Machine):
         users = {name: (uid, {gid} | {row[2] for row in groups if name in row[3].split(",")})
                  for name, _, uid, gid, *_ in machine_disk.accounts(root, "passwd") if uid != "0"}
         folders, files = {}, {}
-        listing = self.must('find "' + directory + r'/" -ignore_readdir_race -type d,f -printf "%y %m %U %G /%P\n"')
+        listing = self.must('find -H "' + directory + r'" -ignore_readdir_race -type d,f -printf "%y %m %U %G /%P\n"')
         for line in listing.splitlines():
             kind, mode, owner, group, path = line.split(" ", 4)
             found, needed = (folders, os.X_OK) if kind == "d" else (files, os.R_OK)
