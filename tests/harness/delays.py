@@ -1,4 +1,4 @@
-"""Slows down system calls of running processes, with strace."""
+"""Slows down or fails system calls of running processes, with strace."""
 
 import contextlib
 import subprocess
@@ -8,11 +8,10 @@ from harness.tap import expect
 
 
 @contextlib.contextmanager
-def delayed(node, call, how):
-    """`how` is a time, and optionally strace's condition. Calls that are still delayed continue when the block ends."""
+def injected(pid, trace, call, effect, *options):
+    """`effect` and `options` are strace's, which writes the calls to the file `trace`."""
     rig.need_root("for tracing a running process")
-    command = ["strace", "-f", "-o", node.base + "/trace", "-p", str(node.pid), "-e", "trace=" + call,
-               "-e", "inject=%s:delay_enter=%s" % (call, how)]
+    command = ["strace", "-o", trace, "-p", str(pid), "-e", "trace=" + call, "-e", "inject=%s:%s" % (call, effect), *options]
     with subprocess.Popen(command, stderr=subprocess.PIPE) as tracer:
         try:
             expect(b"attached" in tracer.stderr.readline(), "strace did not attach")
@@ -20,6 +19,11 @@ def delayed(node, call, how):
         finally:
             tracer.terminate()
             tracer.communicate()
+
+
+def delayed(node, call, how):
+    """`how` is a time, and optionally strace's condition. Calls that are still delayed continue when the block ends."""
+    return injected(node.pid, node.base + "/trace", call, "delay_enter=" + how, "-f")
 
 
 @contextlib.contextmanager

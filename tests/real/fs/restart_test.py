@@ -14,6 +14,7 @@ from signal import SIGKILL, SIGTERM
 
 from harness import calls, cluster, release, remote, rig, tap
 from harness.calls import errno_of, put, read
+from harness.delays import injected
 from harness.inotify import MASKS, Watcher
 from harness.locks import wait_for_waiter
 from harness.ports import free_ports
@@ -509,18 +510,18 @@ def a_watch_that_is_added_during_a_crash_works_or_fails(base):
 
 @test(limit=90, needs=["strace"])
 def a_share_watches_a_directory_whose_listing_was_aborted(base):
-    """A crash of keelfs fails the calls in flight. Here, that hits the first listing of a new directory."""
+    """A crash of keelfs fails the calls in flight. Here, that hits the first list of keys after a new directory."""
     with running(member(base)) as node:
         root = node.mounts[0]
-        aborts = ["strace", "-f", "-o", base + "/trace", "-P", root + "/conf/new", "-e", "trace=getdents64",
-                  "-e", "inject=getdents64:error=ECONNABORTED:when=1"]
         os.makedirs(root + "/draft/sub")
         os.mkdir(root + "/conf")
         put(root + "/conf/first", b"x")
-        with Share(base, root, root + "/conf", base + "/etc", aborts) as share:
+        with Share(base, root, root + "/conf", base + "/etc") as share:
             share.settle()
-            os.rename(root + "/draft", root + "/conf/new")
-            share.reload("a new directory")
+            with injected(share.process.pid, base + "/trace", "read", "error=ECONNABORTED:when=1",
+                          "-P", root + "/.keelfs/log/conf/%keys"):
+                os.rename(root + "/draft", root + "/conf/new")
+                share.reload("a new directory")
             expect(b"ECONNABORTED" in read(base + "/trace"), "no listing was aborted")
             ctl(node, "put", "/conf/new/sub/f", "x")
             share.reload("a change below that directory")
