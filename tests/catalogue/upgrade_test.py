@@ -21,7 +21,7 @@ import machine_disk
 from fleet import OTHERS_NUMBER, Fleet, Settings, wires
 from system_image import Image
 
-SERVICES = dataclasses.replace(entry.read("nginx"), title="several", packages="nginx redis-server haproxy")
+SERVICES = dataclasses.replace(entry.read("nginx"), title="several", packages="nginx redis-server haproxy attr")
 PATIENCE = 60
 LIMIT = 1500
 AVAILABLE = " --mount-options consistency=available"
@@ -37,6 +37,7 @@ REGISTRATION = "KEY=/services/web/{0}\nVALUE={0}:80\nHEALTH=curl -fs http://loca
 RENDERING = "PREFIX=/services/web/\nTO=/var/lib/pool\nEACH={name} {value}\nRELOAD=systemctl try-reload-or-restart haproxy\n"
 ELECTION = "keelfs-leader@redis-server"
 BACK = """rm -f /etc/dpkg/dpkg.cfg.d/keelfs-share
+setfattr -n user.keelfs-registry -v leases /cluster/services
 systemctl try-restart keelfs-{agent,guard,leader,register,render,share}@'*'"""
 SHARES = "nginx", "redis"
 IS_CONVERTED = """! findmnt /etc/nginx && ! findmnt /etc/redis && ! compgen -G '/etc/systemd/system.attached/*/keelfs-share@*' &&

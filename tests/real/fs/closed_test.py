@@ -296,6 +296,22 @@ def leased_keys_are_readable_only_beside_registrations_without_a_mode(base):
         expect_equal([name for name in sorted(os.listdir(root)) if may_read(root + name)], ["n1", "n2"])
 
 
+@test(limit=60)
+def the_step_for_going_back_shows_registrations_without_a_mode(base):
+    with site_of(base) as s:
+        s.register("/services/web/n1")
+        manual = (pathlib.Path(__file__).resolve().parents[3] / "docs/operations/UPGRADE.md").read_text()
+        name, value = re.search(r"^setfattr -n (\S+) -v (\S+) /cluster/services$", manual, re.M).groups()
+        os.setxattr(s.root + "/services", name, value.encode())
+        s.put("/services/web/old", flags=s.lease())
+        s.register("/services/web/n2")
+        s.put("/services/web/password")
+        root, file = s.root + "/services/web/", pathlib.Path(base + "/list")
+        s.run("render", "/services/web/", "--to", str(file), "--each", "{name}", "--once")
+        for names in ([name for name in sorted(os.listdir(root)) if may_read(root + name)], file.read_text().split()):
+            expect_equal(names, ["n1", "n2", "old"])
+
+
 @test(limit=90)
 def render_treats_a_closed_entry_as_private(base):
     with site_of(base) as s:
