@@ -180,7 +180,7 @@ def another_cluster_gets_no_secret_and_no_operation(_):
     good = n1.init()[0]
     stranger.init()
     contains(new.set_up("join", stranger.address, good, status=1), "secret was not sent")
-    expect_equal(list(n1.ask("ca")[1]), ["ca.crt"], "what the enrollment port gives to anyone")
+    expect_equal(list(n1.ask("ca")[1]), ["ca.crt", "caller"], "what the enrollment port gives to anyone")
     for operation in ("join", "status", "renew", "ca-key", "leave", "token-create", "issue", "rotate-begin"):
         expect_equal(n1.ask(operation, id=n1.id())[0], 403, operation + " without a key")
         expect_equal(n1.ask(operation, stranger, id=n1.id())[0], 403, operation + " with an unknown key")
@@ -781,7 +781,7 @@ def reloads_and_restores_keep_the_cluster_closed_and_usable(_):
     expect_equal(n3.read("cluster/a"), "1")
 
     n3.process.send_signal(signal.SIGUSR2)
-    expect_equal(tap.ended(n3.process, 40), 0, "the exit status after a reload")
+    expect_equal(tap.ended(n3.process, 40), 0, "the exit status after a reload, with the log\n" + n3.log()[-3000:])
     contains(n3.log(), "serves the mounts")
     n3.write("cluster/b", "2")
     contains(n3.token(), "keelfs1-member-")

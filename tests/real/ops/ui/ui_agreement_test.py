@@ -26,7 +26,7 @@ COMMANDS = [
     "mv $F $G", "mv -T $D $E", "cp -a $F $G", "cp -aT $D $E", "rm -r $D", "mkdir -p $D", "mkdir -p $D; echo $N | tee $D/{f,g}",
     "chmod 6${N}0 $F", "chmod -R o-r $D", "chown $N $F", "ln -sfn f $F", "install -m 640 $F $G", "rsync -a --delete $D/ $E",
     "echo $N >$D/.f.swp; sed -i s/2/$N/ $D/f; rm $D/.f.swp", "echo $N >$F; sleep 1.1; echo $N >$G",
-    WITH_SWAP + "\"swap('$F', '$G')\"", PUBLISH + "vim f=$N g=",
+    WITH_SWAP + "\"swap('$F', '$G')\"", "test -e g && " + PUBLISH + "vim f=$N g=",
     "mv $F ../out", "cp -a $F ../out; mv ../out $G", "cp -a $F ../out; mv ../out $F", SAVE_FROM_OUTSIDE,
     "$KEELFS put /d/$F $N", "$KEELFS del /d/$F", "$KEELFS undo /d $(cat ../.keelfs/revision) --yes",
 ]
