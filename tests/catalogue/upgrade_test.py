@@ -38,7 +38,7 @@ RENDERING = "PREFIX=/services/web/\nTO=/var/lib/pool\nEACH={name} {value}\nRELOA
 ELECTION = "keelfs-leader@redis-server"
 BACK = """rm -f /etc/dpkg/dpkg.cfg.d/keelfs-share
 setfattr -n user.keelfs-registry -v leases /cluster/services
-systemctl try-restart keelfs-{agent,guard,leader,register,render,share}@'*'"""
+systemctl try-restart keelfs-{agent,guard,leader,register,render,share}@'*' keelfs-report"""
 SHARES = "nginx", "redis"
 IS_CONVERTED = """! findmnt /etc/nginx && ! findmnt /etc/redis && ! compgen -G '/etc/systemd/system.attached/*/keelfs-share@*' &&
 test ! -e /etc/systemd/system/keelfs-seeded &&
