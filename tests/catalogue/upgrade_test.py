@@ -40,6 +40,7 @@ BACK = """rm -f /etc/dpkg/dpkg.cfg.d/keelfs-share
 setfattr -n user.keelfs-registry -v leases /cluster/services
 systemctl try-restart keelfs-{agent,guard,leader,register,render,share}@'*' keelfs-report"""
 SHARES = "nginx", "redis"
+SECOND_PATH = "/etc/logrotate.d/nginx"  # a change in /etc/default would restart nginx, which must stay up
 IS_CONVERTED = """! findmnt /etc/nginx && ! findmnt /etc/redis && ! compgen -G '/etc/systemd/system.attached/*/keelfs-share@*' &&
 test ! -e /etc/systemd/system/keelfs-seeded &&
 [[ -z $(systemctl -q list-units --state=active 'keelfs-order@*' 'keelfs-reload@*.path') ]]"""
@@ -363,16 +364,16 @@ def go_back(s):
 def use_new_commands(s):
     s.stage("the new commands")
     for m in s.all:
-        say(m, "keelfs share nginx --directory /etc/default/nginx --yes")
-    say(s.n2, "echo '# shared' >>/etc/default/nginx && keelfs share nginx --publish")
+        say(m, "keelfs share nginx --directory %s --yes" % SECOND_PATH)
+    say(s.n2, "echo '# shared' >>%s && keelfs share nginx --publish" % SECOND_PATH)
     for m in s.all:
-        eventually(m, "grep -x '# shared' /etc/default/nginx")
+        eventually(m, "grep -x '# shared' " + SECOND_PATH)
     eventually(s.n3, "keelfs status --everywhere")
 
 
 def drop_second_path(s):
     for m in s.all:
-        say(m, "keelfs share --stop nginx --directory /etc/default/nginx")
+        say(m, "keelfs share --stop nginx --directory " + SECOND_PATH)
 
 
 def reboot(s):
