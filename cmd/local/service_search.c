@@ -18,14 +18,18 @@ struct search {
     struct fault *error;
 };
 
+static void note_silence(struct search *s)
+{
+    s->status = fault_set(s->error, ST_IO,
+                          "cannot ask systemd about this machine's services");
+}
+
 /* Leaves out what is missing or masked, and repetitions through aliases. */
 static struct units read_loaded(struct search *s, const struct buf *names)
 {
     struct units all = {0};
     if (names->size > 0 && !units_read(s->arena, names, &all)) {
-        s->status =
-            fault_set(s->error, ST_IO,
-                      "cannot ask systemd about this machine's services");
+        note_silence(s);
     }
     struct units loaded = {.all = all.all};
     for (size_t i = 0; i < all.count; i++) {
@@ -142,7 +146,9 @@ static struct units search_versions(struct search *s, const char *name)
         buf_printf(&pattern, "%s\\%c", *c == '-' ? version : "", *c);
     }
     buf_printf(&pattern, "%s.service", version);
-    systemctl_list_services(&words);
+    if (!systemctl_list_services(&words)) {
+        note_silence(s);
+    }
     registry_each (word, &words) {
         if (matches(buf_text(&pattern), word)) {
             buf_printf(&list, " %s", word);
@@ -196,7 +202,7 @@ static void put_candidates(const struct dpkg *d, const char *name,
     size_t count = 0;
     dpkg_add_family(d, name, &family);
     search_templates(d, &family, &names);
-    systemctl_list_services(&services);
+    (void)systemctl_list_services(&services);
     registry_each (service, &services) {
         if (strcasestr(service, name) != NULL &&
             !matches("@(keelfs*|*@.service)", service)) {

@@ -86,13 +86,13 @@ bool systemctl_system_is_changing(void)
                    FNM_EXTMATCH) == 0;
 }
 
-void systemctl_list_services(struct buf *to)
+bool systemctl_list_services(struct buf *to)
 {
     scoped_buf output = {0};
     if (!capture(SYSTEMCTL_WORDS("list-unit-files", "--full", "--no-legend",
                                  "--type=service"),
                  &output)) {
-        return;
+        return false;
     }
     for (const char *line = buf_text(&output); *line != '\0';) {
         buf_printf(to, "%.*s", (int)strcspn(line, " \n"), line);
@@ -100,6 +100,7 @@ void systemctl_list_services(struct buf *to)
         line += strcspn(line, "\n");
         line += strspn(line, "\n");
     }
+    return true;
 }
 
 /* --- properties --- */

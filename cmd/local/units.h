@@ -29,8 +29,9 @@ bool systemctl(const char *verb, const char *option, const char *unit);
 bool systemctl_silently(const char *verb, const char *unit);
 /* Whether the machine is booting or shutting down. */
 bool systemctl_system_is_changing(void);
-/* Appends the name of each installed service with a NUL. */
-void systemctl_list_services(struct buf *to);
+/* Appends the name of each installed service with a NUL. Returns false if
+ * systemd does not answer. */
+bool systemctl_list_services(struct buf *to);
 
 /* --- properties ---
  *

@@ -448,6 +448,8 @@ def the_command_can_fail_be_repeated_and_be_taken_back(_):
         local = m.must(STATE)
         expect_refusal("setpriv --reuid 65534 keelfs share app", "sudo")
         expect_refusal("keelfs share ap", "no service or package called ap: name one of app")
+        m.put("/root/systemctl", '#!/bin/sh\n[ "$1" != list-unit-files ] && exec /bin/systemctl "$@"\n')
+        expect_refusal("chmod +x /root/systemctl; PATH=/root:$PATH keelfs share ap", "cannot ask systemd")
         expect_refusal("keelfs share app --check false", "the check fails")
         expect_refusal("keelfs share app --source /tmp/app", "not on a keelfs mount")
         m.say("mkdir -p /cluster/etc/app && echo typo >/cluster/etc/app/conf")
