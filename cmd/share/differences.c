@@ -65,6 +65,21 @@ static void shown_fini(struct shown *s)
     buf_fini(&s->contents);
 }
 
+static bool is_closed(const struct entry *e)
+{
+    return e->kind == ENTRY_DIRECTORY && (e->mode & S_IXOTH) == 0;
+}
+
+/* A diff also shows versions from directories that this machine lacks. */
+static bool is_hidden(struct ledger *l, const struct share_path *p)
+{
+    bool is = !path_is_public(l, p);
+    while (!is && (p = ledger_parent(l, p)) != NULL) {
+        is = is_closed(&p->shared) || is_closed(&p->tried);
+    }
+    return is;
+}
+
 /* Returns NULL for a missing version. */
 static const struct diff_file *show(struct runner *r, const char *key,
                                     const struct entry *e, bool is_shared,
@@ -91,7 +106,7 @@ static const struct diff_file *show(struct runner *r, const char *key,
     struct ledger *l = &r->world.ledger;
     const bool is_private =
         (e->kind == ENTRY_FILE && (e->mode & S_IROTH) == 0) ||
-        !path_is_public(l, ledger_get(l, key));
+        is_hidden(l, ledger_get(l, key));
     s->file.is_secret = is_private && !isatty(STDOUT_FILENO);
     s->file.contents.data = is_lost ? e->hash : s->contents.data;
     (void)snprintf(s->file.label, sizeof s->file.label, "%s",
