@@ -474,6 +474,9 @@ def the_command_can_fail_be_repeated_and_be_taken_back(_):
         expect("*.log" not in listed and "--ignore own" in listed, listed)
         printed = m.say("(umask 077; echo s3cret >/etc/app/key) && keelfs share app --publish --yes | cat")
         expect("s3cret" not in printed, "a private file goes to a log: " + printed)
+        m.say("mkdir -m 700 /etc/app/private && echo s3cret >/etc/app/private/key && keelfs share app --publish")
+        printed = m.say("rm -r /etc/app/private && keelfs share app --publish --yes | cat")
+        expect("s3cret" not in printed, "a file of a removed private directory goes to a log: " + printed)
         m.must("rm /etc/app/key")
         m.edit("edited")
         m.runs("edited")
@@ -485,6 +488,8 @@ def the_command_can_fail_be_repeated_and_be_taken_back(_):
         expect_equal(m.must("cat /etc/app/conf /cluster/etc/app/conf && rm -r /cluster/etc/app"), "edited\nedited")
         m.edit("local")
         expect_equal(m.must(STATE), local, "the machine after --stop")
+        m.say("keelfs share app && systemctl stop app && rm /etc/systemd/system/app.service && systemctl daemon-reload")
+        m.say("PATH=/root:$PATH keelfs share --stop app && ! systemctl is-active keelfs-share@app")
 
 
 @in_the_soak
