@@ -403,13 +403,11 @@ int board_replace(const struct board *b, const struct verdict *v)
     return put(b, home, v, XATTR_REPLACE);
 }
 
-void board_begin(struct board *b, uint64_t last_serial)
+void board_begin(struct board *b)
 {
     if (board_read(b) == 0 &&
         (b->verdict.serial == 0 || b->verdict.cluster != b->cluster)) {
-        const uint64_t last =
-            b->verdict.serial > last_serial ? b->verdict.serial : last_serial;
-        (void)board_claim(
-            b, &(struct verdict){.serial = last + 1, .cluster = b->cluster});
+        (void)board_claim(b, &(struct verdict){.serial = b->verdict.serial + 1,
+                                               .cluster = b->cluster});
     }
 }

@@ -38,10 +38,8 @@ int board_read(struct board *b);
 int board_claim(struct board *b, const struct verdict *v);
 /* ENODATA: another machine has taken the trial over. */
 int board_replace(const struct board *b, const struct verdict *v);
-/* Gives a new share an empty verdict, which shows that it is no standby's.
- * Its serial follows that of a removed source, because a lower one would mean a
- * restore. */
-void board_begin(struct board *b, uint64_t last_serial);
+/* Gives a new share an empty verdict, which shows that it is no standby's. */
+void board_begin(struct board *b);
 
 /* Stores this machine's record, unless it is there. NULL removes it. `share` is
  * the share's name on this machine. The words of `files` follow, as far as they

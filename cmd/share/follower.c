@@ -33,7 +33,7 @@ struct follower {
     struct runner *runner;
     bool is_open, has_decided, has_announced;
     struct buf order_id; /* of the order that is being served, or empty */
-    bool is_publishing;  /* that order is --publish */
+    bool is_command;     /* that order is --reset or --publish */
     int64_t failing_ns;  /* since when rounds have been failing, or 0 */
     int64_t packaging_ns;
     unsigned rounds;    /* that have worked without a pause */
@@ -92,7 +92,7 @@ static void take_order(struct follower *f)
             r->world.memory.order = (enum share_order)i;
         }
     }
-    f->is_publishing = r->world.memory.order == ORDER_PUBLISH;
+    f->is_command = r->world.memory.order != ORDER_NONE;
     buf_clear(&f->order_id);
     buf_puts(&f->order_id, id + (*id != '\0'));
     r->refused_ns = 0;
@@ -339,9 +339,9 @@ static int64_t conclude_round(struct follower *f, enum round_result result)
         r->unpublished.text[0] = '\0';
     }
     if (!is_waiting) {
-        /* A source that has returned has the files before their trial. */
+        /* Both sides can have the same files, which fail. */
         const bool has_failed =
-            f->is_publishing &&
+            f->is_command &&
             outcome_is_bad(r->world.ledger.shared_failure.outcome);
         end_order(f, d->state != SHARE_IDLE || has_failed);
         r->copies[0] = '\0'; /* or later copies would overwrite these */

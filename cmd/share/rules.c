@@ -177,12 +177,25 @@ static enum lost_cause find_missing_root(struct deliberation *d, size_t i)
     return is_gone || root->is_foreign ? LOST_LOCAL_ROOT : LOST_NOT;
 }
 
+/* A missing source may return from a machine that had older files. */
+static void keep_copies(struct ledger *l)
+{
+    ledger_each(p, l)
+    {
+        p->keeps_copy |=
+            entry_has_contents(&p->local) && p->shared.kind == ENTRY_NONE;
+    }
+}
+
 static enum lost_cause find_loss(struct deliberation *d)
 {
     enum lost_cause lost = LOST_NOT;
     for (size_t i = 0; i < d->ledger->roots_count && lost == LOST_NOT; i++) {
         lost = find_missing_root(d, i);
         d->made.lost_root = i;
+    }
+    if (lost == LOST_SHARED_ROOT) {
+        keep_copies(d->ledger);
     }
     return lost != LOST_NOT ? lost : d->ledger->lost;
 }
@@ -288,6 +301,9 @@ static void take_order(struct deliberation *d)
         }
     }
     l->lost = LOST_NOT;
+    /* Otherwise nothing would be loaded, and the failure only forgotten. */
+    l->needs_reload |=
+        outcome_is_bad(l->shared_failure.outcome) && are_sides_equal(l);
     l->own_failure = l->shared_failure = (struct failure){0};
     l->known_bad = 0;
     d->memory->forced = order;

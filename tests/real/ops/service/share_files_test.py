@@ -187,41 +187,56 @@ def a_missing_directory_is_not_an_edit(base):
             expect_sides(share, files)
 
 
-@test(limit=120, soak="waits for a trial")
-def a_typo_in_a_source_that_is_published_again_reaches_no_other_service(base):
+def copies(share):
+    return {os.path.basename(path): text for path, text in tree(share.records + "/replaced").items()}
+
+
+@test(limit=120, soak="waits for trials")
+def a_typo_in_a_source_that_is_published_again_fails_both_commands(base):
     files = {"conf": b"0\n", "other": b"1\n"}
-    fill(base + "/second", files)
-    with sharing(base, {**files, "secret": b"2\n"}, TRIAL="yes") as share, \
-            Share(base, base + "/a", share.source, base + "/second", TRIAL="yes") as second:
-        second.settle()
-        with stopped(second):
-            shutil.rmtree(share.source)
-            share.settle("share_lost_track")
-            os.unlink(share.directory + "/secret")
-            put(share.directory + "/conf", b"typo\n")
-            expect_equal((share.order("publish"), share.field("differs")), (["share_held_back"], "yes"), "the result")
+    with sharing(base, {**files, "secret": b"2\n"}, TRIAL="yes") as share:
+        shutil.rmtree(share.source)
+        share.settle("share_lost_track")
+        os.unlink(share.directory + "/secret")
+        put(share.directory + "/conf", b"typo\n")
+        for order in "publish", "reset":
+            loads = len(share.loads())
+            expect_equal((share.order(order), share.field("differs")), (["share_held_back"], "yes"), "the result of " + order)
+            expect(len(share.loads()) > loads, order + " has tried nothing")
         expect_equal(tree(share.source), {**files, "conf": b"typo\n"}, "the shared files")
-        second.settle("share_held_back")
-        expect_equal((second.read("conf"), "typo" in second.loads()), (b"0\n", False), "the second machine")
 
 
-@test(limit=120, soak="waits for two trials")
-def a_machine_that_was_off_follows_a_source_that_was_published_again(base):
-    files = {"conf": b"0\n", "other": b"1\n"}
-    fill(base + "/second", files)
-    with sharing(base, files, TRIAL="yes") as share, \
+@test(limit=120, soak="waits for trials")
+def a_source_that_returns_with_older_files_reverts_no_machine(base):
+    old, new = {"conf": b"0\n", "key": b"1\n"}, {"conf": b"1\n", "new": b"2\n"}
+    fill(base + "/second", old)
+    with sharing(base, old, TRIAL="yes") as share, \
             Share(base, base + "/a", share.source, base + "/second", TRIAL="yes") as second:
         second.settle()
-        put(share.directory + "/conf", b"1\n")  # its trial raises the verdict's serial
-        second.reload("an edit")
-        share.settle()
         with stopped(second):
+            fill(share.directory, new)
+            os.unlink(share.directory + "/key")
+            expect_equal(share.order("publish"), [], "the problems")
             shutil.rmtree(share.source)
             share.settle("share_lost_track")
-            put(share.directory + "/conf", b"new\n")
-            expect_equal(share.order("publish"), [], "the problems")
-        second.settle()
-        expect_sides(second, {**files, "conf": b"new\n"})
+        second.settle("share_lost_track")
+        expect_equal(second.order("publish"), [], "the problems")
+        share.settle("share_lost_track")
+        expect_sides(share, new, old)
+        expect_equal(share.order("reset"), [], "the problems after a reset")
+        expect_equal((tree(share.directory), copies(share)), (old, new), "the files and the copies")
+
+
+@test(limit=90)
+def a_second_path_that_returns_with_other_contents_leaves_a_copy(base):
+    fill(base + "/etc", {"default": b"new\n"})
+    with sharing(base, {"conf": b"0\n"}, DIRECTORY2=base + "/etc/default", SOURCE2=base + "/a/default") as share:
+        os.unlink(base + "/a/default")
+        share.settle("share_lost_track")
+        with stopped(share):
+            put(base + "/a/default", b"old\n")
+        share.settle()
+        expect_equal((read(base + "/etc/default"), copies(share)), (b"old\n", {"default": b"new\n"}), "the file and the copies")
 
 
 @test(limit=90)
