@@ -414,6 +414,7 @@ def a_daemon_behind_a_group_starts_on_the_current_files(_):
             for m in ms:
                 m.runs(value, "app@main")
         for m in ms:
+            m.say("keelfs share app --publish")  # an installation that is still being watched would be taken back
             m.reboot()
             m.runs("two", "app@main")
             expect_equal(set(m.loads()), {"two"}, "the loads after the boot of " + m.name)
