@@ -16,8 +16,9 @@ import tempfile
 import time
 from typing import Any, Callable, Iterator, Sequence
 
-from relay import Relay
 from sides import rig
+
+from harness.relay import Relay  # type: ignore[import]
 
 COLUMNS = ("job", "place", "size", "s", "silent s", "client CPU ms", "client MB", "server CPU ms", "server MB", "FUSE",
            "entries", "syncs", "trips", "note")

@@ -9,8 +9,9 @@ import socket
 import subprocess
 import time
 
-from relay import Relay
 from sides import rig
+
+from harness.relay import Relay  # type: ignore[import]
 
 SERVER = "/usr/lib/openssh/sftp-server"
 MISSING = "sshfs was not measured: install the packages sshfs and openssh-sftp-server."

@@ -9,7 +9,7 @@ import shutil
 import subprocess
 import sys
 
-from harness import rig, tap
+from harness import ROOT, rig, tap
 from harness.tap import expect, expect_equal, test
 
 
@@ -92,7 +92,7 @@ def help_and_man_pages_describe_every_mount_option(base):
     expect({"noexec", "cache_dir", "cache_max"} <= set(options), error)
     described = keelfs("help", "mount")[1].partition("Mount options:")[2].partition("\n\n")[0]
     expect_equal(options, re.findall(r"^  (\w+)", described, re.M), "the options in the error")
-    man = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "packaging", "man.py")
+    man = os.path.join(ROOT, "packaging", "man.py")
     texts = [("\n  ", keelfs("help", command)[1]) for command in ("server", "mount")]
     texts += [("\n.B ", subprocess.check_output([sys.executable, man, rig.keelfs(), page], text=True))
               for page in ("keelfs.1", "keelfs-server.8")]
@@ -110,7 +110,7 @@ def a_bad_mount_option_gets_the_values_that_it_takes(base):
 
 @test()
 def the_man_page_has_the_usual_sections_and_examples_that_parse(base):
-    man = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "packaging", "man.py")
+    man = os.path.join(ROOT, "packaging", "man.py")
     text = subprocess.check_output([sys.executable, man, rig.keelfs(), "keelfs.1"], text=True).replace("\\-", "-")
     expect_equal([name for name in ("DESCRIPTION", "EXAMPLES", "FILES", "EXIT STATUS") if "\n.SH %s\n" % name not in text], [])
     examples = [line.partition("keelfs ")[2].split() for line in text.split(".SH EXAMPLES")[1].split(".SH")[0].splitlines()]

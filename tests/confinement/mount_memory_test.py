@@ -6,19 +6,14 @@ import contextlib
 import errno
 import os
 import re
-import sys
 
-from harness import ROOT, calls, inotify, remote, rig, tap
+from harness import calls, inotify, remote, rig, tap
+from harness.csi import node
 from harness.handover import hand_over
 from harness.tap import expect, expect_equal, test
+from memory_limit import MIB, expect_peak_below, member
 from messages import Message
 from rpc import Client, Request
-from shares_test import MIB, expect_peak_below, member
-
-sys.path.append(os.path.join(ROOT, "tests", "real", "ops", "container"))
-from csi_test import node  # noqa: E402
-
-tap.TESTS.clear()  # those of the imported files
 
 
 def metrics(root):

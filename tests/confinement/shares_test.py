@@ -3,7 +3,6 @@
 
 import collections
 import contextlib
-import ctypes
 import errno
 import os
 import resource
@@ -14,40 +13,11 @@ import subprocess
 from harness import calls, remote, rig, tap
 from harness.handover import hand_over
 from harness.tap import expect, expect_equal, test
+from memory_limit import MIB, expect_peak_below, get, member, responds
 from messages import Message
 from rpc import Client, Request
 
-MIB = 1 << 20
-CLONE_NEWNS = 0x20000
 REFUSED = "exceeds this client's share"
-
-
-@contextlib.contextmanager
-def member(base, memory=1024 * MIB, wrap=()):
-    """A member with a mount, which finds this limit in its cgroup. The limit is not enforced."""
-    rig.need_root("a mount namespace, and acting as other users")
-    if ctypes.CDLL(None).unshare(CLONE_NEWNS) != 0:
-        raise tap.Skip("no mount namespace")
-    os.environ.pop("MALLOC_PERTURB_", None)  # it fills the unused room of large buffers, which otherwise takes no memory
-    os.chmod(base, 0o755)
-    subprocess.run(["sh", "-ec", "mount --make-rprivate /; mount -t tmpfs none /sys/fs/cgroup; cd /sys/fs/cgroup; mkdir memory;"
-                    "echo %d | tee memory.max >memory/memory.limit_in_bytes" % memory], check=True)
-    with contextlib.closing(remote.Server(base=base, arguments=["--mount-options", "timeout=600s"])) as server:
-        server.root, server.wrap = base + "/m", list(wrap)
-        server.mounts = [server.root]
-        os.mkdir(server.root)
-        server.start()
-        yield server
-
-
-def expect_peak_below(server, limit):
-    if not rig.has_asan():  # sanitizers keep freed memory
-        peak = int(calls.read("/proc/%d/status" % server.pid).split(b"VmHWM:")[1].split()[0]) << 10
-        expect(peak < limit, "the member took %d MiB" % (peak // MIB))
-
-
-def get(key, **more):
-    return Message("RequestOp", request_range=Message("RangeRequest", key=key, **more))
 
 
 @test(limit=300)
@@ -167,13 +137,6 @@ def a_local_user_has_a_share_of_the_memory_for_files(base):
             expect_peak_below(server, 400 * MIB)
             hand_over(server)
             expect_equal(held.read(2), b"0\0", "an old version after a reload")
-
-
-def responds(connection):
-    with contextlib.suppress(OSError):
-        connection.sendall(b"GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n")
-        return connection.recv(4096).startswith(b"HTTP/1.1 200")
-    return False
 
 
 @test(limit=120, needs=("prlimit",))

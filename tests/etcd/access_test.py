@@ -4,20 +4,17 @@ published advisories.
 
 KEELFS=build/cmd/keelfs tests/etcd/access_test.py [NAME...]"""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import os
 import re
 import socket
 import subprocess
-import sys
 import time
 from typing import Any, Callable, Iterator
 
 import servers
-from harness import tap
+from harness import tap, tls
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 KEY, END = b"s/k", b"s/l"
@@ -473,10 +470,8 @@ def cve_2020_15113_an_open_data_directory_is_told(at: list[str]) -> None:
 # Danger: connections that never finish their handshake pile up.
 @tap.test(limit=60)
 def ghsa_6vch_a_handshake_ends_by_itself(at: list[str]) -> None:
-    sys.path.append(os.path.join(HERE, os.pardir, "real", "ops", "security"))
-    import tls_test
     base = servers.rig.directory()
-    with tls_test.Server(base, pair=tls_test.authority(base).pair("server")) as s:
+    with tls.Server(base, pair=tls.authority(base).pair("server")) as s:
         with socket.create_connection(("127.0.0.1", s.port), 5 * tap.SLOW) as c:
             c.sendall(b"\x16\x03\x01\x02\x00\x01")  # the beginning of a ClientHello
             c.settimeout(30 * tap.SLOW)

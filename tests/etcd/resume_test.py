@@ -12,12 +12,11 @@ import sys
 import urllib.request
 
 import servers
-from etcdctl_test import Terminal, ctl
 from harness import etcdctl, metrics, rig, tap
 from harness.ports import free_ports
 from harness.tap import expect, expect_equal
+from terminals import Terminal, ctl
 
-tap.TESTS.clear()  # those of etcdctl_test
 STOCK = "--self" in sys.argv
 
 

@@ -7,14 +7,10 @@ with all its history, its leases and its members."""
 
 import copy
 import hashlib
-import os
-import sys
 import time
 
-from harness import ROOT, tap
+from harness import tap
 from harness.tap import expect
-
-sys.path.insert(0, os.path.join(ROOT, "tests", "etcd"))
 
 LIMIT = 7      # seconds: a call's, at a node that has a quorum
 LATEST = 1 << 62
@@ -145,8 +141,7 @@ class Caller:
     goes_on = True  # after an error
 
     def __init__(self, address):
-        import rpc
-        import schema
+        from harness.etcd_api import rpc, schema
         self.rpc, self.pb = rpc, schema.pb
         self.address = address
         self.client = rpc.Client(address)

@@ -250,3 +250,19 @@ class Wire:
 
     def connect(self, state):
         self.accepts = self.carries = state
+
+
+def write(top, files):
+    for name, text in files.items():
+        (top / name).parent.mkdir(parents=True, exist_ok=True)
+        (top / name).write_text(text)
+    return top
+
+
+def tree(top):
+    return {str(p.relative_to(top)): p.read_text() if p.is_file() else None for p in top.rglob("*")
+            if ".keelfs" not in p.parts}
+
+
+def saved(agent):
+    return sorted((p.name, p.read_text()) for p in (agent.home / "state/saved").rglob("*") if p.is_file())

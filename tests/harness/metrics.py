@@ -34,3 +34,9 @@ def of_mount(root, source=None):
     prefix, labels = "keelfs_mount_", '{mount="%s"}' % root
     return {series[len(prefix):-len(labels)]: number for series, number in samples(source or root).items()
             if series.startswith(prefix) and series.endswith(labels)}
+
+
+def wait_for_watchers(server, count=1):
+    def watchers():
+        return value(server.endpoint, "etcd_debugging_mvcc_watcher_total")
+    tap.wait_until(lambda: watchers() >= count, 20, "%d watchers" % count, 0.02)

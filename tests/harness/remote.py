@@ -1,5 +1,6 @@
 """Remote mounts: `keelfs mount` against a keelfs or stock etcd server that has no mount of its own."""
 
+import contextlib
 import os
 import shutil
 import signal
@@ -105,3 +106,25 @@ def end(process):
 def run(*words, **more):
     """Runs a keelfs command."""
     return subprocess.run([rig.keelfs(), *words], capture_output=True, text=True, **more)
+
+
+@contextlib.contextmanager
+def served(base, kind="keelfs", options=None):
+    """The server, and the roots of its own mount (if it is keelfs) and of a remote one."""
+    rig.need_root("becoming another user")
+    os.chmod(base, 0o755)
+    own = [base + "/own"] if kind == "keelfs" else []
+    server = Server(base=base, kind=kind)
+    server.mounts = own
+    if options is not None:
+        server.arguments += ["--mount-options", options]
+    mount = Remote(base, server.endpoint, mount_options="allow_other")
+    for path in own:
+        os.mkdir(path)
+    try:
+        server.start()
+        mount.start()
+        yield server, [*own, mount.root]
+    finally:
+        mount.close()
+        server.close()

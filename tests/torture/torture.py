@@ -24,7 +24,6 @@ import threading
 import time
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-sys.path.insert(0, os.path.join(HERE, os.pardir, "etcd"))
 
 import jobs  # noqa: E402
 import workers  # noqa: E402
@@ -129,8 +128,7 @@ class Watcher(threading.Thread):
         self.changes, self.next, self.stop, self.resumed, self.wrong = [], 1, False, 0, None
 
     def run(self):
-        import rpc
-        import schema
+        from harness.etcd_api import rpc, schema
         while not self.stop:
             client = rpc.Client(self.random.choice(self.addresses))
             stream = client.stream("etcdserverpb.Watch/Watch")
@@ -366,7 +364,7 @@ class Torture:
         self.await_intact(m)
 
     def read_store(self, m):
-        import schema
+        from harness.etcd_api import schema
         return self.ask("Maintenance/Hash", schema.pb.HashRequest(), 10, [m]) is not None
 
     def await_intact(self, m):
@@ -386,7 +384,7 @@ class Torture:
 
     def ask(self, name, request, limit=10, members=None):
         """A call at a member of choice: the answer, or None."""
-        import rpc
+        from harness.etcd_api import rpc
         m = self.random.choice(members or self.members)
         client = rpc.Client(m.address)
         answer = client.call("etcdserverpb." + name, request, limit)
@@ -406,14 +404,14 @@ class Torture:
             time.sleep(0.2)
 
     def members_known(self, members):
-        import schema
+        from harness.etcd_api import schema
         answer = self.ask("Cluster/MemberList", schema.pb.MemberListRequest(linearizable=True), 5, members)
         return None if answer is None else {m.peerURLs[0]: m.ID for m in answer.members}
 
     def replace_member(self):
         """One member loses its data; it is removed, and added anew, while (of
         five) another one is cut off."""
-        import schema
+        from harness.etcd_api import schema
         m = self.random.choice(self.members)
         others = [x for x in self.members if x is not m]
         for other in others:  # one that an earlier fault has ended would cost the quorum
@@ -459,14 +457,14 @@ class Torture:
 
     def compact(self):
         """No watch is further behind than what goes."""
-        import schema
+        from harness.etcd_api import schema
         revision = min(w.next for w in self.watchers) - 1 - self.random.choice((0, 50, 1000))
         if revision > 1:
             self.ask("KV/Compact", schema.pb.CompactionRequest(
                 revision=revision, physical=self.random.random() < 0.5))
 
     def defragment(self):
-        import schema
+        from harness.etcd_api import schema
         self.ask("Maintenance/Defragment", schema.pb.DefragmentRequest(), 20)
 
     FAULTS = [kill_one, kill_leader, kill_leader, kill_all, pause, pause, isolate, isolate, one_way, one_way,
@@ -694,7 +692,7 @@ def main():
         if not FAKETIME:
             raise tap.Skip("libfaketime is not installed")
         try:
-            import rpc  # noqa: F401
+            from harness.etcd_api import rpc  # noqa: F401
         except ImportError:
             raise tap.Skip("python3-grpcio is not installed (%s)" % sys.executable)
         rig.need_fuse()

@@ -9,7 +9,7 @@ import threading
 import grpc
 from harness import rig, tap
 from harness.tap import expect, expect_equal, test
-from mock import AS_CHILD, Mock, header, message
+from harness.mock import AS_CHILD, Mock, header, message
 
 ENVIRONMENT = {k: v for k, v in os.environ.items() if not k.startswith("ETCDCTL_")}
 

@@ -13,7 +13,7 @@ from concurrent import futures
 import grpc
 from harness import rig, tap, terminal
 from harness.tap import expect, expect_equal, test
-from mock import Mock, header, message
+from harness.mock import Mock, header, message
 
 ENVIRONMENT = {k: v for k, v in os.environ.items() if not k.startswith("ETCDCTL_")}
 ENVIRONMENT["ETCDCTL_COMMAND_TIMEOUT"] = "%ds" % (60 * tap.SLOW)

@@ -17,7 +17,7 @@ import time
 import grpc
 from harness import rig, tap, waits
 from harness.tap import expect, expect_equal, test
-from mock import AS_CHILD, Mock, header, message
+from harness.mock import AS_CHILD, Mock, header, message
 
 ENVIRONMENT = {k: v for k, v in os.environ.items() if not k.startswith(("ETCDCTL_", "NO_COLOR", "TERM"))}
 COUNTERS = """# HELP etcd_mvcc_put_total Puts.

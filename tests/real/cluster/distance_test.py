@@ -4,15 +4,12 @@
 import contextlib
 import os
 import subprocess
-import sys
 import time
 
-from harness import ROOT, calls, cluster, remote, rig, tap
+from harness import calls, cluster, remote, rig, tap
 from harness.hidden import started
 from harness.tap import expect, test
-
-sys.path.insert(0, os.path.join(ROOT, "tests/torture"))
-from wires import Wires, run  # noqa: E402
+from torture.wires import Wires, run
 
 TIMED = "a busy machine would add delays of its own"
 

@@ -6,7 +6,7 @@ import shutil
 import subprocess
 import time
 
-from harness import calls, cluster, rig, tap, waits
+from harness import ROOT, calls, cluster, rig, tap, waits
 from harness.group import TIMEOUT, Group, Member, etcdctl, id_of, listed
 from harness.ports import free_ports
 from harness.tap import expect, expect_equal, test
@@ -387,7 +387,7 @@ def leadership_moves_where_etcdctl_says(base):
 @test(limit=300, soak="a long demonstration under load")
 def the_transcript_of_the_documentation_happens(base):
     """examples/members.sh, which anybody can watch: ./dev demo --members."""
-    script = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "..", "examples", "members.sh")
+    script = os.path.join(ROOT, "examples", "members.sh")
     port = 20000 + 40 * (os.getpid() % 250)
     folder = os.path.join(base, "transcript")
     with open(os.path.join(base, "out"), "w+") as out:

@@ -13,7 +13,7 @@ import time
 import urllib.error
 import urllib.request
 
-from harness import calls, rig, served, tap, waits
+from harness import ROOT, calls, rig, served, tap, waits
 from harness.group import Group, Member, etcdctl
 from harness.tap import expect, expect_equal, test
 
@@ -214,7 +214,7 @@ def stores_that_all_members_set_aside_stay_and_can_be_put_back(base):
 
 @test(limit=120)
 def wals_that_all_members_judge_damaged_stay_and_can_be_put_back(base):
-    manual = calls.read(os.path.dirname(os.path.abspath(__file__)) + "/../../../docs/operations/TROUBLESHOOTING.md")
+    manual = calls.read(ROOT + "/docs/operations/TROUBLESHOOTING.md")
     put_back, = (line for line in manual.decode().splitlines() if "mv wal/damaged" in line)
     with Group(base) as g:
         members = three_with_a_value(g)

@@ -296,8 +296,7 @@ def table(results):
 @test(limit=1 << 20, needs=["strace"])
 def any_write_class_system_call_may_be_the_last_or_fail(base):
     try:
-        import rpc     # noqa: F401
-        import schema  # noqa: F401
+        from harness import etcd_api  # noqa: F401
     except ImportError as error:
         raise tap.Skip("the API cannot be called: %s" % error)
     names = OPTIONS.load or (None if tap.SOAK or OPTIONS.all else QUICK)

@@ -13,7 +13,7 @@ import re
 import shutil
 import subprocess
 
-from harness import calls, gateway, rig, served, tap
+from harness import ROOT, calls, gateway, rig, served, tap
 from harness.tap import expect, expect_equal, test
 
 KEYS = 60
@@ -235,7 +235,7 @@ def is_in_store(node, value):
 
 def heal(node, old):
     """Follows "Heal a single node" in TROUBLESHOOTING.md. Returns false if its move is refused."""
-    with open(os.path.join(os.path.dirname(__file__), "../../../docs/operations/TROUBLESHOOTING.md")) as page:
+    with open(os.path.join(ROOT, "docs/operations/TROUBLESHOOTING.md")) as page:
         move = re.search(r"`(mv [^`]*)/var/lib/keelfs /var/lib/keelfs.old`", page.read())[1].split()
     if subprocess.run([*move, node.data, old], capture_output=True).returncode != 0:
         return False

@@ -1,55 +1,25 @@
 #!/usr/bin/env python3
 """`keelfs changes` and `keelfs undo`."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json
 import os
 import shlex
-import subprocess
 import threading
 import time
-from collections.abc import Iterator
 from typing import Any
 
 from harness import calls, change_examples, remote, rig, tap
 from harness.change_examples import LISTING, VIM, changes, shell
+from harness.commands import run
+from harness.remote import served
 from harness.tap import expect, expect_equal, test
-from private_test import served
-from revert_test import run
-
-tap.TESTS.clear()  # those of the imported files
-
-
-def undo(server: Any, path: str, *words: object, status: int = 0, answer: str = "y\n") -> str:
-    done = remote.run("--endpoints", server.endpoint, "undo", path, *map(str, words), input=answer)
-    expect_equal(done.returncode, status, "the exit status of the undo of %s: %s" % (path, done.stdout + done.stderr))
-    return str(done.stderr + done.stdout)
-
-
-def span(root: str, script: str) -> str:
-    """Runs the script, and returns the range of its changes. On an overloaded machine, one command may make several."""
-    first = calls.revision(root) + 1
-    shell(script, root)
-    return "%d..%d" % (first, calls.revision(root))
+from harness.undos import refused_after_its_question, span, undo
 
 
 def summaries(server: Any, *words: str) -> list[str]:
     return [one["summary"] for one in changes(server.endpoint, *words)]
-
-
-@contextlib.contextmanager
-def refused_after_its_question(server: Any, *words: str) -> Iterator[None]:
-    with subprocess.Popen([rig.keelfs(), "--endpoints", server.endpoint, "undo", *words], stdin=subprocess.PIPE,
-                          stderr=subprocess.PIPE, text=True) as process:
-        assert process.stderr
-        while process.stderr.read(1) not in ("]", ""):
-            pass
-        yield
-        said = process.communicate("y\n")[1]
-        expect(process.returncode == 1 and "changed" in said, said)
 
 
 @test(limit=240)

@@ -10,16 +10,15 @@ import subprocess
 import sys
 import time
 
-from changes_test import undo
 from harness import calls, remote, rig, tap, terminal
 from harness.change_examples import changes, shell
+from harness.commands import run
+from harness.cutting_relay import HEADERS, CuttingRelay
+from harness.gateway import flood
+from harness.remote import served
 from harness.tap import expect, expect_equal, test
-from private_test import served
-from revert_test import run
-from swap_test import HEADERS, Relay
-from undo_advice_test import flood
+from harness.undos import undo
 
-tap.TESTS.clear()  # those of the imported files
 PLENTY = 1000000
 
 
@@ -36,13 +35,13 @@ def new_lease(server):
 
 
 def requests_of(server, *words):
-    relay = Relay(server.port)
+    relay = CuttingRelay(server.port)
     relay.allowed = PLENTY
     run(relay, *words)
     return PLENTY - relay.allowed
 
 
-class RoundTrips(Relay):
+class RoundTrips(CuttingRelay):
     """Counts the client's writes that carry requests. A busy machine can only merge them."""
     count = 0
 
@@ -106,7 +105,7 @@ def a_conflict_among_concurrent_transactions_loses_nothing(base):
         wanted, good = fill(server, 1000), calls.revision(root)
         run(server, "del", "--prefix", "/d/")
 
-        class InterferingRelay(Relay):
+        class InterferingRelay(CuttingRelay):
             @staticmethod
             def pass_responses(far, near):
                 with contextlib.suppress(OSError):
@@ -190,7 +189,7 @@ def a_revert_stays_one_change_across_a_stall_and_many_other_writes(base):
         put_each(server, ["/d/%d" % n for n in range(70)])
         first_batch = calls.revision(root) + 1
 
-        class StallingRelay(Relay):
+        class StallingRelay(CuttingRelay):
             @staticmethod
             def pass_responses(far, near):
                 with contextlib.suppress(OSError):
@@ -214,7 +213,7 @@ def a_row_is_printed_before_older_history_is_read(base):
     with served(base) as (server, _):
         flood(server, 3000, int(new_lease(server), 16))
         run(server, "put", "/newest", "1")
-        relay = Relay(server.port)
+        relay = CuttingRelay(server.port)
         relay.allowed = requests_of(server, "changes", "-n", 1)
         expect("created /newest" in run(relay, "changes", status=1).stdout, "the row, before the connection was cut")
 
@@ -243,7 +242,7 @@ def all_batches_of_etcds_history_are_read(base):
             expect_equal(len(run(server, *words).stdout.splitlines()), 4100, words[0])
 
 
-class DistantRelay(Relay):
+class DistantRelay(CuttingRelay):
     """Each request is too short for a progress line of its own."""
 
     def pass_requests(self, near, far):

@@ -7,19 +7,16 @@ import itertools
 import os
 import re
 import subprocess
-import sys
 import tempfile
 import time
 
-from harness import ROOT, calls, remote, rig, tap, waits
+from harness import calls, remote, rig, tap, waits
 from harness.calls import errno_of, put, read, read_or_none
 from harness.cluster import retry
 from harness.delays import slow_disks
 from harness.hidden import append, started
 from harness.tap import expect, expect_equal, test
-
-sys.path.insert(0, os.path.join(ROOT, "tests/torture"))
-from wires import Wires  # noqa: E402
+from torture.wires import Wires
 
 OLD, THEIRS = b"port=80\n", b"listen=443 ssl\n"
 # Each script saves the file $0, and pauses for the cut. With standard input it continues as the cut begins, and with

@@ -6,10 +6,10 @@ import fcntl
 import os
 
 from harness import calls, rig, tap
+from harness.bash import OTHER, shell
+from harness.remote import served
 from harness.tap import expect, expect_equal, test
-from private_test import OTHER, served, shell
 
-tap.TESTS.clear()  # private_test's own
 NEEDS = ("setfattr", "getfattr")
 DENIED = "Permission denied"
 

@@ -10,10 +10,9 @@ import shutil
 import subprocess
 import sys
 
-from harness import calls, rig, served, tap
+from harness import ROOT, calls, rig, served, tap
 from harness.tap import expect, expect_equal, test
 
-ROOT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../..")
 PAGES = ("reference/FILESYSTEM", "reference/MOUNT-OPTIONS", "reference/INOTIFY", "reference/CONTROL", "guides/LOCKS",
          "guides/DISCOVERY")
 END = "<end of output>"

@@ -12,16 +12,13 @@ import shutil
 import signal
 import stat
 import subprocess
-import sys
 import time
 
 from harness import cached, calls, cluster, handover, metrics, remote, rig, served, tap, waits
 from harness.inotify import Watcher
+from harness.relay import Relay
 from harness.remote import Remote, Server
 from harness.tap import expect, expect_equal, test
-
-sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../../bench"))
-from relay import Relay  # noqa: E402
 
 NOBODY = 65534
 

@@ -8,16 +8,13 @@ import os
 import random
 import socket
 import subprocess
-import sys
 import threading
 import time
 
 from harness import calls, group, rig, tap
+from harness.relay import Relay
 from harness.remote import Remote, Server
 from harness.tap import expect, expect_equal, test
-
-sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../../bench"))
-from relay import Relay  # noqa: E402
 
 
 class Interceptor:

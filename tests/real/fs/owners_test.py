@@ -8,7 +8,7 @@ import re
 import subprocess
 import time
 
-from harness import accounts, handover, remote, rig, tap
+from harness import ROOT, accounts, handover, remote, rig, tap
 from harness.accounts import MARK, make, name_id, owner, shell, stored
 from harness.browser import Browser
 from harness.calls import errno_of, in_child, join, put, read, revision
@@ -100,7 +100,7 @@ def the_setting_reaches_mounts_snapshots_and_standbys(base):
                 with third(base, base + "/backup", "saved-%s%d" % (form, len(flags))) as backup:
                     expect_equal(os.getxattr(backup.root, DEFAULT), form.encode(), "the snapshot's setting")
         tap.wait_until(lambda: os.getxattr(two.root, DEFAULT) == b"names", 60, "the remote mount's setting")
-        manual = open(os.path.dirname(__file__) + "/../../../docs/reference/FILESYSTEM.md").read()
+        manual = open(ROOT + "/docs/reference/FILESYSTEM.md").read()
         subprocess.run(re.search("^find /cluster .*", manual, re.M)[0].replace("/cluster", one.root), shell=True, check=True)
         expect_equal(owner(two.root + "/key"), (962, 962), "the owner after the manual's conversion")
 

@@ -11,41 +11,11 @@ import os
 import subprocess
 import sys
 
-import handover_test
 from harness import calls, remote, rig, tap
+from harness.bash import LIST, OTHER, shell
+from harness.handover import hand_over
+from harness.remote import served
 from harness.tap import expect, expect_equal, test
-
-tap.TESTS.clear()  # handover_test's own
-OTHER = {"user": 65534, "group": 65534, "extra_groups": [1500]}
-
-
-def shell(script, where, **who):
-    # With PWD, bash does not call getcwd, which may briefly fail in a directory that a client has just created.
-    done = subprocess.run(["bash", "-ec", script], cwd=where, stdin=subprocess.DEVNULL, capture_output=True, text=True,
-                          env={"PATH": "/usr/bin:/bin", "LC_ALL": "C", "PWD": where}, umask=0o022, **who)
-    return done.stdout + done.stderr
-
-
-@contextlib.contextmanager
-def served(base, kind="keelfs", options=None):
-    """The server, and the roots of its own mount (if it is keelfs) and of a remote one."""
-    rig.need_root("becoming another user")
-    os.chmod(base, 0o755)
-    own = [base + "/own"] if kind == "keelfs" else []
-    server = remote.Server(base=base, kind=kind)
-    server.mounts = own
-    if options is not None:
-        server.arguments += ["--mount-options", options]
-    mount = remote.Remote(base, server.endpoint, mount_options="allow_other")
-    for path in own:
-        os.mkdir(path)
-    try:
-        server.start()
-        mount.start()
-        yield server, [*own, mount.root]
-    finally:
-        mount.close()
-        server.close()
 
 
 def log_of(root, path):
@@ -109,7 +79,7 @@ def another_user_follows_every_change_across_a_reload(base):
             for number in range(1, 101):
                 calls.put(roots[0] + "/a/b/c/f", b"%d" % number)
                 if number == 50:
-                    handover_test.hand_over(server)
+                    hand_over(server)
             for reader in readers:
                 expect_equal([json.loads(reader.stdout.readline())["value"] for _ in range(100)],
                              [str(number) for number in range(1, 101)])
@@ -127,7 +97,6 @@ for d in private unlisted open open/sub; do echo $d >$d/f; done
 mkfifo -m 640 open/fifo
 """
 READ = "for f in {private,unlisted,open,open/sub}/f open/{key,link}; do cat $f || true; done; ls unlisted private || true"
-LIST = "find . -mindepth 1 -printf '%P %M %U:%G %l\\n' | sort; grep -r '' . | sort"
 
 
 @test(limit=60)

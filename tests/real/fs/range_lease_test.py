@@ -11,11 +11,11 @@ import sys
 import threading
 import time
 
-from harness import calls, metrics, release, remote, rig, served, tap
+from harness import ROOT, calls, metrics, release, remote, rig, served, tap
 from harness.ports import free_ports
 from harness.tap import expect, expect_equal, test
 
-PROXY = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../differential/proxy.py")
+PROXY = os.path.join(ROOT, "tests/differential/proxy.py")
 LEASES, DELAYED = "keelfs_range_leases_total", "keelfs_range_lease_delayed_writes_total"
 
 

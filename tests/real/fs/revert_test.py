@@ -7,17 +7,10 @@ import shutil
 import subprocess
 
 from harness import calls, remote, rig, tap
+from harness.bash import LIST, OTHER, shell
+from harness.commands import run
+from harness.remote import served
 from harness.tap import expect, expect_equal, test
-from private_test import LIST, OTHER, served, shell
-
-tap.TESTS.clear()  # private_test's own
-
-
-def run(server, *words, status=0, cwd=None):
-    name = words[:1] if words[0] == "etcdctl" else ()
-    done = remote.run(*name, "--endpoints", server.endpoint, *map(str, words[len(name):]), cwd=cwd)
-    expect_equal(done.returncode, status, "the exit status of %s: %s%s" % (words, done.stdout, done.stderr))
-    return done
 
 
 @test(limit=60)

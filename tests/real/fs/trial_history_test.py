@@ -12,11 +12,9 @@ from concurrent.futures import ThreadPoolExecutor
 from harness import calls, remote, rig, tap, trial_examples
 from harness.change_examples import LISTING, PUBLISH, changes, shell
 from harness.group import Group
+from harness.remote import served
 from harness.tap import expect, expect_equal, test
 from harness.trial_examples import FAILED, PREFIX, SETTLED, TRYING, attributes, make_directory, report, trial
-from private_test import served
-
-tap.TESTS.clear()  # private_test's own
 
 
 def run(server, *words, status=0):

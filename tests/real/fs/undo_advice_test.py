@@ -1,8 +1,6 @@
 #!/usr/bin/env python3
 """`keelfs undo` takes back a whole mistake in the right cluster, or says what is left and how to go on."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json
@@ -12,31 +10,20 @@ import subprocess
 import sys
 import threading
 from pathlib import Path
-from typing import Any
 
-from changes_test import refused_after_its_question, span, undo
 from harness import calls, change_examples, joined, remote, rig, tap
 from harness.change_examples import LISTING, changes, printed_command, shell
+from harness.commands import run
+from harness.gateway import flood
+from harness.remote import served
 from harness.tap import expect, expect_equal, test
-from private_test import served
-from revert_test import run
-
-tap.TESTS.clear()  # those of the imported files
+from harness.undos import refused_after_its_question, span, undo
 
 
 def follow(text: str, purpose: str) -> str:
     done = remote.run(*printed_command(text, purpose), input="y\n")
     expect_equal(done.returncode, 0, text + done.stderr)
     return str(done.stderr + done.stdout)
-
-
-def flood(server: Any, writes: int, lease: int = 0) -> None:
-    """Writes keys that begin with /zz."""
-    body = json.dumps({"success": [{"request_put": {"key": "L3p6%04d" % n, "lease": str(lease)}} for n in range(100)]})
-    with contextlib.closing(http.client.HTTPConnection(server.endpoint)) as connection:
-        for _ in range(writes // 100):
-            connection.request("POST", "/v3/kv/txn", body)
-            expect(json.load(connection.getresponse())["succeeded"], "a transaction failed")
 
 
 @test(limit=120)

@@ -9,10 +9,10 @@ import subprocess
 import time
 
 from harness import calls, remote, rig, tap
+from harness.bash import shell
+from harness.remote import served
 from harness.tap import expect, expect_equal, test
-from private_test import served, shell
 
-tap.TESTS.clear()  # private_test's own
 ZONE = datetime.timezone(datetime.timedelta(hours=5, minutes=30))
 
 

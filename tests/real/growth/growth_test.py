@@ -13,7 +13,7 @@ import time
 
 from harness import deployed, inotify, joined, rig, tap
 from harness.tap import expect_equal
-from meter import CONSTANT, encoded, job, prefix_range, run
+from harness.meter import CONSTANT, encoded, job, prefix_range, run
 
 
 def lines(text):

@@ -7,7 +7,7 @@ import random
 
 from harness import rig, tap
 from harness.tap import expect, expect_equal, test
-from meter import Meter, encoded, prefix_range
+from harness.meter import Meter, encoded, prefix_range
 
 
 @test(limit=60)

@@ -13,10 +13,10 @@ import signal
 import subprocess
 import time
 
-from harness import calls, joined, remote, rig, served, tap
+from harness import ROOT, calls, joined, remote, rig, served, tap
 from harness.tap import expect, expect_equal, test
 
-TOP = pathlib.Path(__file__).resolve().parents[4]
+TOP = pathlib.Path(ROOT)
 DAY = 86400
 
 

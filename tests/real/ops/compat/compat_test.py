@@ -13,10 +13,8 @@ import subprocess
 
 from harness import calls, deployed, etcdctl, joined, release as releases, remote, rig, served, tap
 from harness.ports import own_network
+from harness.stored_data import NEEDS, RELEASES, Stored, expect_rich, restored_from, unpack
 from harness.tap import expect, expect_equal, test
-from stored_data_test import NEEDS, RELEASES, Stored, expect_rich, restored_from, unpack
-
-tap.TESTS.clear()  # stored_data_test's own
 
 
 def data_format(version):

@@ -11,12 +11,11 @@ import subprocess
 import sys
 import tarfile
 
-from harness import calls, joined, remote, rig, tap
+from harness import ROOT, calls, joined, remote, rig, tap
 from harness.inotify import Watcher
 from harness.ports import free_ports
 from harness.tap import expect, expect_equal, test
 
-SOURCE = os.path.abspath(os.path.join(os.path.dirname(__file__), "../../../.."))
 # What Podman gives a container; Docker gives a few more.
 USUAL = "CHOWN DAC_OVERRIDE FOWNER FSETID KILL NET_BIND_SERVICE SETFCAP SETGID SETPCAP SETUID SYS_CHROOT".split()
 NUMBERS = dict(CHOWN=0, DAC_OVERRIDE=1, FOWNER=3, FSETID=4, KILL=5, SETGID=6, SETUID=7, SETPCAP=8, NET_BIND_SERVICE=10,
@@ -40,7 +39,7 @@ class Image(rig.NoNode):
         except tap.Skip as reason:
             tap.skip_all(str(reason))
         self.folder = rig.directory()
-        run(sys.executable, SOURCE + "/packaging/image.py", rig.keelfs(), "--output", self.folder + "/image.tar")
+        run(sys.executable, ROOT + "/packaging/image.py", rig.keelfs(), "--output", self.folder + "/image.tar")
         with tarfile.open(self.folder + "/image.tar") as archive:
             archive.extractall(self.folder + "/layout")
         name = run("umoci", "list", "--layout", self.folder + "/layout").strip()
@@ -79,7 +78,7 @@ class Container(rig.Node):
         self.wrap = ["unshare", "--mount", "--propagation=unchanged", "--kill-child"] + ["--pid"] * (not host_pids)
 
     def command(self):
-        return [*self.wrap, sys.executable, "-B", SOURCE + "/tests/real/ops/container/enter.py", json.dumps(self.spec)]
+        return [*self.wrap, sys.executable, "-B", ROOT + "/tests/real/ops/container/enter.py", json.dumps(self.spec)]
 
     def _server_under_wrapper(self):
         children = calls.read_or_none("/proc/%d/task/%d/children" % (self.process.pid, self.process.pid))

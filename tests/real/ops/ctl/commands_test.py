@@ -11,11 +11,10 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from harness import joined, rig, tap, terminal
+from harness import ROOT, joined, rig, tap, terminal
 from harness.joined import machines
 from harness.tap import expect, expect_equal, test
 
-ROOT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../../..")
 FORMATS = ["json", "fields", "protobuf", "table"]
 
 

@@ -12,15 +12,15 @@ import select
 import shlex
 import signal
 import subprocess
-import tempfile
 import time
 
-from harness import calls, metrics, remote, rig, tap
+from harness import ROOT, calls, remote, rig, tap
+from harness.background import ENVIRONMENT, Running
+from harness.metrics import wait_for_watchers
 from harness.ports import free_ports
 from harness.tap import expect, expect_equal, test
 
-PAGE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../../../docs/reference/COMMANDS.md")
-ENVIRONMENT = {**{k: v for k, v in os.environ.items() if not k.startswith("ETCDCTL_")}, "ETCDCTL_API": "3"}
+PAGE = os.path.join(ROOT, "docs/reference/COMMANDS.md")
 KINDS = ("keelfs", "etcd") if tap.SOAK else ("keelfs",)  # servers on which both programs are compared
 
 # The text after `<<<` is standard input.
@@ -338,41 +338,11 @@ def a_transaction_is_read_to_its_end(base):
 
 # --- what goes on ---
 
-class Running:
-    def __init__(self, command, *words, **more):
-        self.output = tempfile.TemporaryFile()
-        self.process = subprocess.Popen([*command, *words], stdout=self.output, stderr=subprocess.STDOUT,
-                                        env=ENVIRONMENT, preexec_fn=rig.die_with_parent, **more)
-
-    def text(self):
-        return os.pread(self.output.fileno(), 1 << 20, 0).decode()
-
-    def wait_for(self, words):
-        try:
-            tap.wait_until(lambda: words in self.text(), 20, "the output %r" % words)
-        except tap.Failure as failure:
-            raise tap.Failure("%s; it said %r" % (failure, self.text())) from None
-
-    def first_line(self):
-        self.wait_for("\n")
-        return self.text().split("\n")[0]
-
-    def end(self, number=signal.SIGINT):
-        self.process.send_signal(number)
-        self.process.wait()
-        return self.text()
-
 
 def without_outages(text):
     """Removes the lines with which a command reports an outage on standard error."""
     return "".join(line for line in text.splitlines(True)
                    if not line.startswith(("Warning: lost contact", "Reconnected to ")))
-
-
-def wait_for_watchers(server, count=1):
-    def watchers():
-        return metrics.value(server.endpoint, "etcd_debugging_mvcc_watcher_total")
-    tap.wait_until(lambda: watchers() >= count, 20, "%d watchers" % count, 0.02)
 
 
 def wait_for_keys(server, prefix, count):

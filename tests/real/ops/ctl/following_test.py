@@ -8,14 +8,12 @@ import shutil
 import subprocess
 import time
 
-from harness import joined, rig, tap
+from harness import ROOT, joined, rig, tap
 from harness.joined import machines
 from harness.tap import expect, expect_equal, test
-from ui_link_test import KEY, Command
+from harness.ui_command import KEY, Command
 
-tap.TESTS.clear()  # the import has registered the tests of that file
-
-TABLE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../../../cmd/dispatch/table.c")
+TABLE = os.path.join(ROOT, "cmd/dispatch/table.c")
 
 
 def long_running_commands():

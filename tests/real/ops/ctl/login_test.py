@@ -12,11 +12,11 @@ import signal
 import urllib.request
 from concurrent import futures
 
-from ctl_test import Running, wait_for_watchers
 from harness import calls, remote, rig, tap
+from harness.background import Running
+from harness.metrics import wait_for_watchers
 from harness.tap import expect, expect_equal, test
 
-tap.TESTS.clear()  # those of ctl_test
 TTL = 3
 HASHES = itertools.cycle([b"$2b$04$AAAAAAAAAAAAAAAAAAAAA.VLWNPTyOEGOXzcZDl2uxdJvWZAsrd1W",  # of the password "a"
                           b"$2b$04$BBBBBBBBBBBBBBBBBBBBB.7CDWcrllAJwo1ctbJyiKBaU7Hd7uo.m"])

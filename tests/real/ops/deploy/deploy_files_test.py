@@ -9,32 +9,16 @@ import shutil
 import subprocess
 
 from harness import rig, tap
-from harness.deployed import Site
+from harness.deployed import Site, saved, tree, write
 from harness.tap import expect, expect_equal, test
 
 KEY = "-----BEGIN PRIVATE KEY-----\n%s\n-----END PRIVATE KEY-----\n"
-
-
-def write(top, files):
-    for name, text in files.items():
-        (top / name).parent.mkdir(parents=True, exist_ok=True)
-        (top / name).write_text(text)
-    return top
-
-
-def tree(top):
-    return {str(p.relative_to(top)): p.read_text() if p.is_file() else None for p in top.rglob("*")
-            if ".keelfs" not in p.parts}
 
 
 def mount_tmpfs(path, options="size=1m"):
     os.mkdir(path)
     tap.AT_END.append(lambda: rig.unmount(path))
     subprocess.run(["mount", "-t", "tmpfs", "-o", options, "small", path], check=True)
-
-
-def saved(agent):
-    return sorted((p.name, p.read_text()) for p in (agent.home / "state/saved").rglob("*") if p.is_file())
 
 
 @test(limit=90)

@@ -7,12 +7,9 @@ import shutil
 import signal
 import subprocess
 
-from deploy_files_test import saved, tree, write
 from harness import release, rig, tap
-from harness.deployed import Site
+from harness.deployed import Site, saved, tree, write
 from harness.tap import expect, expect_equal, test
-
-tap.TESTS.clear()  # those of the imported file
 
 
 def shell(script, directory):

@@ -8,14 +8,12 @@ import shutil
 import signal
 import subprocess
 
-from discovery_test import is_alive, pid_in, site_of
 from harness import rig, tap
 from harness.calls import put, read, read_or_none
+from harness.discovery import is_alive, pid_in, site_of
 from harness.joined import machines
 from harness.ports import free_ports
 from harness.tap import expect, expect_equal, test
-
-tap.TESTS.clear()  # those of the imported file
 
 FENCE = ("lock", "--fence", "--ttl=1h", "/l", "--")
 REGISTER = ("register", "--ttl=1h", "--drain=0s", "/r", "v", "--")

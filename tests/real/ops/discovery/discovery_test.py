@@ -7,79 +7,22 @@ import os
 import random
 import shutil
 import signal
-import subprocess
 import sys
 import threading
 import time
 import urllib.request
 
-from harness import remote, rig, served, tap
+from harness import rig, served, tap
 from harness.calls import put, read, read_or_none
+from harness.discovery import LINE, Commands, is_alive, pid_in, site_of
 from harness.ports import free_ports
 from harness.tap import expect, expect_equal, test
-
-LINE = "server {name} {value}"
-
-
-class Site:
-    """A cluster's endpoints, and the commands that were started against it."""
-
-    def __init__(self, base, endpoints):
-        self.base, self.endpoints, self.started = base, endpoints, []
-        self.file, self.reloads = base + "/list", base + "/reloads"
-
-    def run(self, *words, wrap=(), status=0):
-        done = subprocess.run([*wrap, rig.keelfs(), "--endpoints", self.endpoints, "--command-timeout=60s", *words],
-                              capture_output=True, text=True)
-        expect_equal(done.returncode, status, "the status of %s: %s" % (words, done.stderr))
-        return done
-
-    def start(self, *words, endpoints=None):
-        log = "%s/%d.log" % (self.base, len(self.started))
-        with open(log, "w") as output:
-            process = subprocess.Popen([rig.keelfs(), "--endpoints", endpoints or self.endpoints, *words],
-                                       stdin=subprocess.DEVNULL, stdout=output, stderr=output)
-        process.says = lambda text: tap.wait_until(lambda: text.encode() in read(log), 40, "%r in %s" % (text, log))
-        self.started.append(process)
-        return process
-
-    def render(self, *words):
-        return self.start("render", "/web", "--to", self.file, "--reload", "echo >>" + self.reloads, *words)
-
-    def holds(self, key, value):
-        tap.wait_until(lambda: self.run("get", key, "--print-value-only").stdout.strip() == value, 40, "%s = %r" % (key, value))
-
-    def lists(self, *lines):
-        tap.wait_until(lambda: read_or_none(self.file) == "".join(line + "\n" for line in lines).encode(), 40, str(lines))
-
-    def close(self):
-        for process in self.started:
-            process.kill()
-            process.wait()
-
-
-@contextlib.contextmanager
-def site_of(base, kind="keelfs"):
-    server = remote.Server(rig.directory(base), kind)
-    with contextlib.closing(server), contextlib.closing(Site(server.base, server.endpoint)) as site:
-        server.start()
-        site.server = server
-        yield site
 
 
 def on_each_store(base):
     for kind in ("keelfs", "etcd"):
         with site_of(base, kind) as site:
             yield site
-
-
-def is_alive(pid):
-    stat = read_or_none("/proc/%d/stat" % pid)
-    return stat is not None and stat.rsplit(b")", 1)[1].split()[0] != b"Z"
-
-
-def pid_in(path):
-    return int(tap.wait_until(lambda: (read_or_none(path) or b"").strip(), 40, path))
 
 
 # --- register ---
@@ -286,7 +229,7 @@ def a_revoked_lock_ends_its_command_and_the_next_candidate_runs(base):
 @contextlib.contextmanager
 def three(base):
     members = served.members_of(base, 3)
-    with served.Running(members), contextlib.closing(Site(base, ",".join(m.url for m in members))) as site:
+    with served.Running(members), contextlib.closing(Commands(base, ",".join(m.url for m in members))) as site:
         site.members = members
         yield site
 

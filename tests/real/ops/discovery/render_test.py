@@ -14,12 +14,10 @@ import tempfile
 import urllib.request
 from unittest import mock
 
-from discovery_test import LINE, site_of
-from harness import deployed, rig, tap
+from harness import ROOT, deployed, rig, tap
 from harness.calls import put, read, read_or_none
+from harness.discovery import LINE, site_of
 from harness.tap import expect, expect_equal, test
-
-tap.TESTS.clear()  # those of the imported file
 
 
 @test(limit=120)
@@ -156,7 +154,7 @@ def blanks_around_a_value_are_ignored_and_the_status_names_a_skipped_key(base):
 
 @test(needs=("jq",))
 def the_script_for_haproxy_leaves_out_mistyped_addresses(_):
-    script = pathlib.Path(__file__).resolve().parents[4] / "examples/haproxy/web.sh"
+    script = pathlib.Path(ROOT) / "examples/haproxy/web.sh"
     good = ["10.0.0.255:65535", "[::1]:80", "[fd00::A:1]:80", "[1:2:3:4:5:6:7:8]:1"]
     bad = ["10.0.0.9:80800", "10.0.0.256:80", "10.0.0.09:80", "10.0.9:80", "10.0.0.9:0", "10.0.0.9", "10.0.0.9:80\nx", "",
            "[:::1]:80", "[1::2::3]:80", "[1:2]:80", "[12345::]:80", "[]:80", "[:]:80", "::1:80"]

@@ -12,7 +12,7 @@ import re
 import subprocess
 import urllib.request
 
-from harness import rig, tap
+from harness import ROOT, rig, tap
 from harness.ports import free_ports
 from harness.served import Running, ctl, hash_of, keelfs, members_of, status
 from harness.stock_etcd import Etcd, Taken, sums, versions
@@ -302,7 +302,7 @@ def mirrors_work_both_ways(base):
             mirror.wait()
 
 
-GUIDE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../../../docs/guides/ETCD.md")
+GUIDE = os.path.join(ROOT, "docs/guides/ETCD.md")
 
 
 def steps_of(text):

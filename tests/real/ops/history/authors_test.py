@@ -13,12 +13,12 @@ import threading
 import urllib.error
 import urllib.request
 
-from harness import calls, h2, remote, rig, served, tap
+from harness import ROOT, calls, h2, remote, rig, served, tap
 from harness.handover import hand_over
 from harness.served import ctl
 from harness.tap import expect, expect_equal, test
 
-MANUAL = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../../../docs/guides/AUTHORS.md")
+MANUAL = os.path.join(ROOT, "docs/guides/AUTHORS.md")
 NOBODY = 65534
 REPORTED = "member=n1 address=127.0.0.1 reported: "
 

@@ -11,39 +11,13 @@ import json
 import os
 import random
 import re
-import subprocess
 import urllib.error
 import urllib.request
 
-from harness import calls, cluster, release, remote, rig, tap
+from harness import calls, release, remote, rig, tap
 from harness.handover import hand_over
-from harness.ports import free_ports
+from harness.quotas import DATA, MB, Served, facts, keelfs, restore, stored
 from harness.tap import expect, expect_equal, test
-
-MB = 1000000
-DATA = random.Random(tap.SEED).randbytes(4 * MB)
-
-
-class Served(cluster.Cluster):
-    """Members with client URLs and a quota each."""
-
-    def __init__(self, base, quotas, arguments=(), mount_options=None):
-        options = {n: ",".join(filter(None, (patient, mount_options))) for n, patient in cluster.patient().items()}
-        super().__init__(base, len(quotas), options, arguments)
-        for m, port, quota in zip(self.members, free_ports(len(quotas)), quotas):
-            m.url = "http://127.0.0.1:%d" % port
-            m.arguments += ["--listen-client-urls", m.url, "--quota-backend-bytes", str(quota)]
-
-
-def keelfs(m, *words, fails=False):
-    done = subprocess.run([rig.keelfs(), *words, *(["--endpoints", m.url, "--command-timeout=120s"] if m else [])],
-                          capture_output=True, text=True)
-    expect((done.returncode != 0) == fails, "keelfs %s: %s%s" % (" ".join(words), done.stdout, done.stderr))
-    return done.stdout + done.stderr
-
-
-def facts(m):
-    return dict(line.split(": ", 1) for line in calls.read(m.root + "/.keelfs/status").decode().splitlines())
 
 
 def health(m):
@@ -79,19 +53,6 @@ def fill(m, name_of):
 
 def wait_for(m, field, wanted):
     tap.wait_until(lambda: facts(m)[field] == wanted, 20, "%s: %s on %s" % (field, wanted, m.name), pause=0.05)
-
-
-def stored(m):
-    keelfs(m, "endpoint", "hashkv")  # waits for a flush
-    return int(facts(m)["store_used_bytes"])
-
-
-def restore(c, snapshot, *flags):
-    m = c.members[0]
-    c.stop()
-    os.rename(m.data, m.data + ".before-" + os.path.basename(snapshot))
-    keelfs(None, "snapshot", "restore", snapshot, "--data-dir", m.data, *flags)
-    c.start()
 
 
 @test(limit=120)

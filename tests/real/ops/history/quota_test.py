@@ -6,11 +6,10 @@ import errno
 import json
 import os
 
-from budget_test import DATA, Served, facts, keelfs, restore, stored
 from harness import calls, remote, rig, tap
+from harness.quotas import DATA, Served, facts, keelfs, restore, stored
 from harness.tap import expect, expect_equal, test
 
-tap.TESTS.clear()  # budget_test's own
 KIB = 1024
 MIB = 1024 * KIB
 STORE = 16 * MIB

@@ -12,11 +12,11 @@ import urllib.error
 import urllib.request
 from pathlib import Path
 
-from harness import h2, joined, metrics, rig, served, tap
+from harness import ROOT, h2, joined, metrics, rig, served, tap
 from harness.h2 import bytes_field
 from harness.tap import expect, expect_equal, test
 
-MANUAL = Path(__file__).parents[4] / "docs/operations/SECURITY.md"
+MANUAL = Path(ROOT) / "docs/operations/SECURITY.md"
 KEY, SECRET = b"/secrets/db", b"correct-horse-battery"
 
 

@@ -2,8 +2,6 @@
 """A cluster's users and roles take effect on every member at once, survive restarts, and are checked without delaying
 other requests. The tests use the JSON API, which needs no library."""
 
-from __future__ import annotations
-
 import base64
 import concurrent.futures
 import contextlib
@@ -19,12 +17,10 @@ import urllib.error
 import urllib.request
 from typing import Any
 
-import tls_test
-from harness import calls, cluster, group, remote, rig, tap
+from harness import calls, cluster, group, remote, rig, tap, tls
 from harness.ports import free_ports
 from harness.tap import expect, expect_equal, test
 
-tap.TESTS.clear()  # tls_test's own
 KEY = base64.b64encode(b"/app/k").decode()
 CHEAP = ("--bcrypt-cost", "4")
 
@@ -198,12 +194,12 @@ def signed_tokens_are_good_on_every_node(base: str) -> None:
 @test(limit=60, needs=("etcdctl",))
 def a_certificate_s_name_is_its_user(base: str) -> None:
     """Danger: any certificate grants root, or a user with the right certificate still needs a password."""
-    ca = tls_test.authority(base)
-    web, eve = (ca.pair(name, hosts=(), usage=tls_test.certs.CLIENT) for name in ("web", "eve"))
-    with tls_test.Server(base, "--client-cert-auth", "--trusted-ca-file", ca.file, *CHEAP,
-                         pair=ca.pair("server", usage=tls_test.certs.SERVER)) as s:
+    ca = tls.authority(base)
+    web, eve = (ca.pair(name, hosts=(), usage=tls.certs.CLIENT) for name in ("web", "eve"))
+    with tls.Server(base, "--client-cert-auth", "--trusted-ca-file", ca.file, *CHEAP,
+                         pair=ca.pair("server", usage=tls.certs.SERVER)) as s:
         def typed(pair: Any, *words: str, status: int = 0) -> str:
-            return tls_test.etcdctl(s.url, ca, pair, *words, status=status).strip().splitlines()[-1]
+            return tls.etcdctl(s.url, ca, pair, *words, status=status).strip().splitlines()[-1]
         for words in ("user add root:pw", "role add root", "user grant-role root root", "user add web --no-password",
                       "role add app", "role grant-permission app readwrite /app/ --prefix", "user grant-role web app",
                       "auth enable"):
@@ -332,15 +328,15 @@ def a_member_that_catches_up_sends_no_events_from_after_a_revocation(base: str) 
 
 @test(limit=60, needs=("etcdctl",))
 def a_root_certificate_saves_a_snapshot_without_a_quorum(base: str) -> None:
-    ca = tls_test.authority(base)
-    root, web = (ca.pair(name, hosts=(), usage=tls_test.certs.CLIENT) for name in ("root", "web"))
-    with tls_test.Server(base, "--client-cert-auth", "--trusted-ca-file", ca.file, *CHEAP,
-                         pair=ca.pair("server", usage=tls_test.certs.SERVER)) as s:
+    ca = tls.authority(base)
+    root, web = (ca.pair(name, hosts=(), usage=tls.certs.CLIENT) for name in ("root", "web"))
+    with tls.Server(base, "--client-cert-auth", "--trusted-ca-file", ca.file, *CHEAP,
+                         pair=ca.pair("server", usage=tls.certs.SERVER)) as s:
         for words in ("user add root:pw", "role add root", "user grant-role root root", "user add web:pw", "auth enable",
                       "member add absent --peer-urls=http://127.0.0.1:%d -w json" % free_ports(1)[0]):
-            tls_test.etcdctl(s.url, ca, root, *words.split())
-        tls_test.etcdctl(s.url, ca, root, "snapshot", "save", base + "/saved.db")
-        expect("permission denied" in tls_test.etcdctl(s.url, ca, web, "snapshot", "save", base + "/no.db", status=5),
+            tls.etcdctl(s.url, ca, root, *words.split())
+        tls.etcdctl(s.url, ca, root, "snapshot", "save", base + "/saved.db")
+        expect("permission denied" in tls.etcdctl(s.url, ca, web, "snapshot", "save", base + "/no.db", status=5),
                "another user's certificate")
 
 

@@ -8,10 +8,8 @@ import re
 import subprocess
 
 from harness import joined, metrics, rig, tap
+from harness.status import await_status, contains
 from harness.tap import expect, expect_equal, test
-from status_test import await_status, contains
-
-tap.TESTS.clear()  # those of the imported file
 
 
 def go_to(machine, day):

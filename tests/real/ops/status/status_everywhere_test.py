@@ -8,17 +8,15 @@ import json
 import os
 import re
 import shutil
-import subprocess
 import signal
+import subprocess
 
 from harness import h2, joined, metrics, rig, tap
 from harness.browser import Browser
 from harness.joined import machines
+from harness.status import PATIENCE, await_status, contains, mount_only, screen, states, status
 from harness.tap import expect, expect_equal, test
-from status_test import PATIENCE, await_status, contains, mount_only, screen, states, status
-from ui_link_test import Command
-
-tap.TESTS.clear()  # those of the imported files
+from harness.ui_command import Command
 
 WELL = "/cluster,mount,mounted nginx,share,running"
 FAILED = "/cluster,mount,mounted nginx,share,failing,shared_service_failed,nginx-main"

@@ -1,8 +1,6 @@
 #!/usr/bin/env python3
 """After random work on a mount, the web page and the commands list the same changes, and undo and restore alike."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os
@@ -12,11 +10,8 @@ import subprocess
 from harness import change_examples, remote, rig, tap
 from harness.browser import Browser
 from harness.change_examples import LISTING, PUBLISH, WITH_SWAP, shell
+from harness.page import SLOW_BROWSER, Rig, Server, compare_folder, mounted, rows
 from harness.tap import expect_equal, test
-from ui_changes_test import mounted
-from ui_test import SLOW_BROWSER, Rig, Server, compare_folder, rows
-
-tap.TESTS.clear()  # those of the imported files
 
 STEPS = 40
 SAVE_FROM_OUTSIDE = WITH_SWAP + "\"import shutil; shutil.copy('$F', '../new'); os.rename('../new', '$F')\""

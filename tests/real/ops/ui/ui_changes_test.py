@@ -1,8 +1,6 @@
 #!/usr/bin/env python3
 """The web page's changes and Undo buttons, and what keeps an edit safe."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import time
@@ -10,25 +8,12 @@ import time
 from harness import change_examples, remote, rig, tap, trial_examples
 from harness.browser import Browser
 from harness.change_examples import shell
+from harness.page import SLOW_BROWSER, Rig, Server, click_undo, coded, key_page, mounted, put_many, rows
 from harness.tap import expect, expect_equal, test
-from ui_test import SLOW_BROWSER, Rig, Server, coded, key_page, put_many, rows
-
-tap.TESTS.clear()  # ui_test's own
-
-
-def mounted() -> contextlib.closing[Server]:
-    rig.need_fuse()
-    rig.need_root("chown")
-    return contextlib.closing(Server(rig.directory(), mounts=("m",)))
 
 
 def advised_range(server: Server, key: str) -> str:
     return change_examples.printed_command(remote.run("--endpoints", server.url, "changes", key).stderr, "may continue")[-1]
-
-
-def click_undo(b: Browser, number: int | str) -> None:
-    b.point("Undo change %s" % number)
-    b.click_in_place()
 
 
 @test(limit=300)

@@ -1,8 +1,6 @@
 #!/usr/bin/env python3
 """Each view of the web page follows the cluster or says that it is old, and agrees with the commands."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import json
@@ -19,14 +17,11 @@ from harness import deployed, h2, remote, rig, tap, trial_examples
 from harness.browser import ENTER, Browser
 from harness.change_examples import shell
 from harness.joined import machines
+from harness.page import SLOW_BROWSER, Rig, Server, coded, key_page, mounted, put_many, rows
 from harness.ports import free_ports
 from harness.shares import Share
 from harness.tap import expect, expect_equal, test
-from ui_changes_test import mounted
-from ui_link_test import Command
-from ui_test import SLOW_BROWSER, Rig, Server, coded, key_page, put_many, rows
-
-tap.TESTS.clear()  # those of the imported files
+from harness.ui_command import Command
 
 HIDE = """Object.defineProperty(document, 'hidden', { value: arguments[0], configurable: true });
     document.dispatchEvent(new Event('visibilitychange', { bubbles: true }))"""

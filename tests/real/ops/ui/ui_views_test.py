@@ -10,9 +10,7 @@ import pathlib
 
 from harness import release, remote, rig, stock_etcd, tap
 from harness.tap import expect, expect_equal, test
-from ui_link_test import Command
-
-tap.TESTS.clear()  # those of the imported file
+from harness.ui_command import Command
 
 REPORT = "state: idle\nrelease: %s\nconfirmed: %s\nstep: 0\nerror: \n"
 

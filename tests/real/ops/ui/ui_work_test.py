@@ -1,8 +1,6 @@
 #!/usr/bin/env python3
 """No click on the web page loses or reverses work, its comparisons are right, and it restores what a command restores."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import time
@@ -10,12 +8,9 @@ import time
 from harness import change_examples, remote, rig, stock_etcd, tap
 from harness.browser import CONTROL, ENTER, Browser
 from harness.change_examples import LISTING, shell
+from harness.page import SLOW_BROWSER, Rig, Server, click_undo, compare_folder, key_page, mounted, put_many, rows
 from harness.tap import expect, expect_equal, test
-from ui_changes_test import click_undo, mounted
-from ui_link_test import Command
-from ui_test import SLOW_BROWSER, Rig, Server, compare_folder, key_page, put_many, rows
-
-tap.TESTS.clear()  # those of the imported files
+from harness.ui_command import Command
 
 ESCAPE = "\ue00c"
 # Holds the reply to the next write until release(true) delivers it, or release(false) drops it.
