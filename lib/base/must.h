@@ -30,7 +30,8 @@ __attribute__((noreturn, cold)) void must_fail(const char *file, int line,
 #define container_of(pointer, type, member)                                    \
     ((type *)(void *)((char *)(pointer)-offsetof(type, member)))
 
-#define count_of(array) (sizeof(array) / sizeof((array)[0]))
+/* The number of elements of an array. A pointer does not compile. */
+#define count_of(array) (__extension__ _Countof(array))
 
 /* Memory that the process cannot go on without: stops it when there is none.
  * Sizes from outside are bounded before they get here (style guide, rule 9). */
