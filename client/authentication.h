@@ -3,8 +3,6 @@
 #ifndef CLIENT_AUTHENTICATION_H
 #define CLIENT_AUTHENTICATION_H
 
-#include <stdbool.h>
-
 struct client;
 
 /* Returns what the member's last status said. Returns `guess` before the first

@@ -2,8 +2,6 @@
 #ifndef FS_AUTHENTICATION_H
 #define FS_AUTHENTICATION_H
 
-#include <stdbool.h>
-
 struct fs;
 
 /* Changes fs_options.assumes_auth. The next fs_checkpoint() updates the modes

@@ -2,8 +2,6 @@
 #ifndef NODE_DATA_NAMES_H
 #define NODE_DATA_NAMES_H
 
-#include <stdbool.h>
-
 /* Begins the name of a subdirectory in which `keelfs leave` keeps old files. */
 #define DATA_DIR_LEFT "left-"
 

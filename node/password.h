@@ -3,8 +3,6 @@
 #ifndef NODE_PASSWORD_H
 #define NODE_PASSWORD_H
 
-#include <stdbool.h>
-
 #include "lib/base/bytes.h"
 #include "lib/base/must.h"
 #include "lib/base/status.h"

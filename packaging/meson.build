@@ -1,6 +1,11 @@
 # The files that 'meson install' adds to the program. The program generates some of them.
 keelfs_paths = {'bindir': get_option('prefix') / get_option('bindir'),
   'helperdir': get_option('prefix') / 'lib/keelfs'}
+# cmd/local/packaged_files.c lists the same units for 'keelfs install'.
+systemd_units = ['keelfs.service.in', 'keelfs-mount.service.in', 'keelfs-guard@.service.in',
+  'keelfs-share@.service.in', 'keelfs-agent@.service.in', 'keelfs-register@.service.in',
+  'keelfs-render@.service.in', 'keelfs-leader@.service.in', 'keelfs-reload@.service.in',
+  'keelfs-recover-shares.service.in', 'keelfs-report.service.in', 'keelfs-backup-copy.service.in', 'keelfs-backup-copy.timer']
 foreach unit : systemd_units
   units_dir = get_option('prefix') / 'lib/systemd/system'
   if unit.endswith('.in')
@@ -9,7 +14,8 @@ foreach unit : systemd_units
     install_data(unit, install_dir: units_dir)
   endif
 endforeach
-install_data(backup_copy, install_dir: keelfs_paths['helperdir'], install_mode: 'rwxr-xr-x')
+# It is in the chart's folder, because a chart can use only its own files.
+install_data('helm/keelfs/files/backup-copy', install_dir: keelfs_paths['helperdir'], install_mode: 'rwxr-xr-x')
 install_data('keelfs.sysusers', rename: 'keelfs.conf',
   install_dir: get_option('prefix') / 'lib/sysusers.d')
 

@@ -2,8 +2,6 @@
 #ifndef ADMIN_STATUS_OUTDATED_H
 #define ADMIN_STATUS_OUTDATED_H
 
-#include <stdbool.h>
-
 #define OLDEST_RELEASE "0.11.0"
 
 struct machine_row;

@@ -3,8 +3,12 @@
 
 #include "api/http/web_page.h"
 
+#include <stdio.h>
+
 #include "api/internal.h"
 #include "api/ui/files.h"
+#include "lib/base/hash/crc32c.h"
+#include "lib/base/must.h"
 
 #define TEXT "text/plain; charset=utf-8"
 
@@ -16,9 +20,32 @@
     "form-action 'none'; frame-ancestors 'none'; "                             \
     "require-trusted-types-for 'script'"
 
+static const char *content_type(const struct ui_file *f)
+{
+    static const struct {
+        const char *suffix, *type;
+    } types[] = {
+        {".html", "text/html; charset=utf-8"},
+        {".css", "text/css; charset=utf-8"},
+        {".js", "text/javascript; charset=utf-8"},
+        {".mjs", "text/javascript; charset=utf-8"},
+        {".svg", "image/svg+xml"},
+    };
+    for (size_t i = 0; i < count_of(types); i++) {
+        if (strcmp(strrchr(f->name, '.'), types[i].suffix) == 0) {
+            return types[i].type;
+        }
+    }
+    must_not_reach("a file of the page has an unknown suffix");
+}
+
 static void send_file(struct grpc_http_request *r, const struct ui_file *f)
 {
-    const struct bytes etag = bytes_of(f->etag);
+    const struct bytes text = bytes_of(f->text);
+    char tag[32];
+    (void)snprintf(tag, sizeof tag, "\"%zx-%08x\"", text.size,
+                   crc32c(0, text));
+    const struct bytes etag = bytes_of(tag);
     const struct bytes known = grpc_http_field(r, "if-none-match");
     const bool is_known =
         known.size > 0 && memmem(known.data, known.size, etag.data, etag.size);
@@ -27,7 +54,7 @@ static void send_file(struct grpc_http_request *r, const struct ui_file *f)
     grpc_http_add_field(r, "content-security-policy", bytes_of(POLICY));
     grpc_http_add_field(r, "referrer-policy", bytes_of("no-referrer"));
     grpc_http_add_field(r, "x-content-type-options", bytes_of("nosniff"));
-    grpc_http_answer(r, is_known ? 304 : 200, f->type, f->data);
+    grpc_http_answer(r, is_known ? 304 : 200, content_type(f), text);
 }
 
 bool web_page_serve(struct grpc_http_request *r, struct bytes method,
@@ -43,18 +70,19 @@ bool web_page_serve(struct grpc_http_request *r, struct bytes method,
     if (!bytes_starts_with(path, folder)) {
         return false;
     }
-    const struct bytes name = bytes_after(path, folder.size);
-    size_t i = 0;
-    while (i < ui_files_count &&
-           !bytes_equal(name, bytes_of(ui_files[i].name))) {
-        i++;
+    const struct bytes name = path.size > folder.size
+                                  ? bytes_after(path, folder.size)
+                                  : bytes_of("index.html");
+    const struct ui_file *f = ui_files;
+    while (f->name != NULL && !bytes_equal(name, bytes_of(f->name))) {
+        f++;
     }
-    if (i == ui_files_count) {
+    if (f->name == NULL) {
         return false;
     }
     if (bytes_equal(method, bytes_of("GET")) ||
         bytes_equal(method, bytes_of("HEAD"))) {
-        send_file(r, &ui_files[i]);
+        send_file(r, f);
     } else {
         grpc_http_add_field(r, "allow", bytes_of("GET, HEAD"));
         grpc_http_answer(r, 405, TEXT, bytes_of("Method Not Allowed\n"));

@@ -2,15 +2,13 @@
 #ifndef API_UI_FILES_H
 #define API_UI_FILES_H
 
-#include "lib/base/bytes.h"
+#include <stddef.h>
 
 struct ui_file {
-    const char *name; /* the path below /ui/; "" is the page itself */
-    const char *type; /* Content-Type */
-    const char *etag; /* a hash of the data, in quotes */
-    struct bytes data;
+    const char *name; /* the path below /ui/ */
+    const char *text;
 };
+/* The last row has no name. */
 extern const struct ui_file ui_files[];
-extern const size_t ui_files_count;
 
 #endif

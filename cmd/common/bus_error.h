@@ -5,8 +5,6 @@
 #ifndef CMD_COMMON_BUS_ERROR_H
 #define CMD_COMMON_BUS_ERROR_H
 
-#include <stdbool.h>
-
 /* Call this before starting any thread. `guard` is page_guard_fault(). Both
  * functions run in the signal handler. */
 void bus_error_catch(bool (*guard)(const char *path),

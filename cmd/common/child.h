@@ -5,7 +5,6 @@
 #ifndef CMD_COMMON_CHILD_H
 #define CMD_COMMON_CHILD_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 #include "lib/base/buf.h"

@@ -5,7 +5,6 @@
 #define CMD_COMMON_CONTAINER_H
 
 #include <limits.h>
-#include <stdbool.h>
 
 /* The image sets this variable to its volume. */
 #define CONTAINER_STATE_DIR "KEELFS_STATE_DIR"

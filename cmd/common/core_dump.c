@@ -1,7 +1,6 @@
 #include "cmd/common/core_dump.h"
 
 #include <fcntl.h>
-#include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>

@@ -3,7 +3,6 @@
 #ifndef CMD_COMMON_DESCENDANTS_H
 #define CMD_COMMON_DESCENDANTS_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 struct descendant {

@@ -10,7 +10,6 @@
 #define CMD_COMMON_EDITOR_FILES_H
 
 #include <fnmatch.h>
-#include <stdbool.h>
 
 /* Whether the name is that of a swap, lock, autosave or backup file. */
 static inline bool editor_files_match(const char *name)

@@ -6,7 +6,6 @@
 #ifndef CMD_COMMON_HOLDER_LOG_H
 #define CMD_COMMON_HOLDER_LOG_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "lib/base/buf.h"

@@ -8,7 +8,6 @@
 #ifndef CMD_COMMON_PROGRESS_H
 #define CMD_COMMON_PROGRESS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Begins a task. `what` is its label, such as "restoring". `unit` names what is

@@ -5,8 +5,6 @@
 #ifndef CMD_COMMON_STATE_DIR_H
 #define CMD_COMMON_STATE_DIR_H
 
-#include <stdbool.h>
-
 #include "lib/base/list.h"
 
 #define STATE_UNSAVED "unsaved"      /* see cmd/server/unsaved.h */

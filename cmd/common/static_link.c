@@ -3,7 +3,6 @@
 #include <elf.h>
 #include <nss.h>
 #include <openssl/crypto.h>
-#include <stdbool.h>
 #include <sys/auxv.h>
 
 #include "lib/base/must.h"

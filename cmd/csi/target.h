@@ -3,8 +3,6 @@
 #ifndef CMD_CSI_TARGET_H
 #define CMD_CSI_TARGET_H
 
-#include <stdbool.h>
-
 #include "lib/base/fault.h"
 
 /* Replaces any keelfs mount there with a placeholder whose calls fail, and

@@ -2,8 +2,6 @@
 #ifndef CMD_CTL_ADVICE_H
 #define CMD_CTL_ADVICE_H
 
-#include <stdbool.h>
-
 #include "lib/base/status.h"
 
 struct client;

@@ -4,8 +4,6 @@
 #ifndef CMD_CTL_LINE_DIFF_H
 #define CMD_CTL_LINE_DIFF_H
 
-#include <stdbool.h>
-
 #include "lib/base/arena.h"
 
 struct text_lines {

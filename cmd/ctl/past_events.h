@@ -2,8 +2,6 @@
 #ifndef CMD_CTL_PAST_EVENTS_H
 #define CMD_CTL_PAST_EVENTS_H
 
-#include <stdbool.h>
-
 #include "lib/base/bytes.h"
 #include "lib/proto/rpc.pb-c.h"
 

@@ -4,7 +4,6 @@
 #ifndef CMD_CTL_UNIFIED_DIFF_H
 #define CMD_CTL_UNIFIED_DIFF_H
 
-#include <stdbool.h>
 #include <sys/stat.h>
 
 #include "lib/base/bytes.h"

@@ -8,7 +8,11 @@
 #include "cmd/dispatch/flag_contract.h"
 #include "cmd/dispatch/table.h"
 
-extern const char completion_keys[]; /* the text of completion_keys.bash */
+/* Debian 12's ccache overlooks a change of an embedded file, unless it finds
+ * the word __TIME__ here. */
+static const char completion_keys[] = {
+#embed "completion_keys.bash" suffix(, 0)
+};
 
 static void print_flag(const struct ctl_flag *f)
 {

@@ -2,8 +2,6 @@
 #ifndef CMD_HISTORY_DEPLOYMENT_KEYS_H
 #define CMD_HISTORY_DEPLOYMENT_KEYS_H
 
-#include <stdbool.h>
-
 #include "lib/base/bytes.h"
 
 bool key_is_report(struct bytes key);

@@ -5,8 +5,6 @@
 #ifndef CMD_HISTORY_SELECTION_H
 #define CMD_HISTORY_SELECTION_H
 
-#include <stdbool.h>
-
 #include "cmd/flags/args.h"
 #include "cmd/history/revision.h"
 #include "lib/base/buf.h"

@@ -5,8 +5,8 @@
 
 #include "cmd/local/local_machine.h"
 
-/* The files of packaging/ that the program carries. packaging/embed.py writes
- * this table, which ends with a nameless row. */
+/* The files of packaging/ that the program carries. The table is in
+ * packaged_files.c, and ends with a nameless row. */
 struct packaged_file {
     const char *name, *text;
 };

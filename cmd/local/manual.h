@@ -3,7 +3,6 @@
 #define CMD_LOCAL_MANUAL_H
 
 #include <limits.h>
-#include <stdbool.h>
 
 /* Below a prefix such as /usr. It holds docs/ and examples/. */
 #define MANUAL_DIRECTORY "/share/doc/keelfs"

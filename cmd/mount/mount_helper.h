@@ -10,8 +10,6 @@
 #ifndef CMD_MOUNT_MOUNT_HELPER_H
 #define CMD_MOUNT_MOUNT_HELPER_H
 
-#include <stdbool.h>
-
 /* Returns true if the program was run as mount.keelfs or mount.fuse.keelfs. */
 bool mount_helper_is(const char *program);
 /* Returns the translated command line, which is never freed. Returns NULL if

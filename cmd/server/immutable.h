@@ -3,8 +3,6 @@
 #ifndef CMD_SERVER_IMMUTABLE_H
 #define CMD_SERVER_IMMUTABLE_H
 
-#include <stdbool.h>
-
 /* Returns true if keelfs is mounted at the path. */
 bool immutable_has_mount(const char *path);
 

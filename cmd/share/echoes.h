@@ -18,7 +18,6 @@
 #ifndef CMD_SHARE_ECHOES_H
 #define CMD_SHARE_ECHOES_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* All times are those of job_now_ns(). */

@@ -6,7 +6,11 @@
 #include "lib/base/text.h"
 #include "lib/pki/env_file.h"
 
-extern const char known_services[];
+/* Debian 12's ccache overlooks a change of an embedded file, unless it finds
+ * the word __TIME__ here. */
+static const char known_services[] = {
+#embed "known_services.conf" suffix(, 0)
+};
 
 /* Returns false if the unit has no row. */
 static bool read_row(const char *unit, struct buf *ret)

@@ -5,7 +5,6 @@
 #define FS_CACHE_THREADS_H
 
 #include <pthread.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

@@ -3,8 +3,6 @@
 #ifndef FS_CORE_CACHE_POLICY_H
 #define FS_CORE_CACHE_POLICY_H
 
-#include <stdbool.h>
-
 struct fs;
 
 enum fs_cache_policy {

@@ -3,7 +3,6 @@
 #ifndef FS_FILE_SYNC_RATE_H
 #define FS_FILE_SYNC_RATE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* A pause is short up to this time plus twice that of the sync before it. */

@@ -9,7 +9,6 @@
 #ifndef FS_LOCK_TABLE_H
 #define FS_LOCK_TABLE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -12,7 +12,6 @@
 #ifndef FS_NOTIFY_PRIVATE_MOUNT_H
 #define FS_NOTIFY_PRIVATE_MOUNT_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 #define FS_PRIVATE_PATH_SIZE 64

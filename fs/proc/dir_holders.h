@@ -4,7 +4,6 @@
 #ifndef FS_PROC_DIR_HOLDERS_H
 #define FS_PROC_DIR_HOLDERS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>

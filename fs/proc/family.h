@@ -3,7 +3,6 @@
 #ifndef FS_PROC_FAMILY_H
 #define FS_PROC_FAMILY_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -6,7 +6,6 @@
 #ifndef FS_PROC_PAUSE_H
 #define FS_PROC_PAUSE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

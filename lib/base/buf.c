@@ -2,6 +2,7 @@
 
 #include "lib/base/buf.h"
 
+#include <stdckdint.h>
 #include <stdlib.h>
 
 #include "lib/base/must.h"
@@ -50,7 +51,7 @@ __attribute__((noinline)) static uint8_t *grow_for(struct buf *b, size_t size)
 static inline uint8_t *reserve(struct buf *b, size_t size)
 {
     size_t end;
-    if (__builtin_add_overflow(b->size, size, &end) || end > b->capacity) {
+    if (ckd_add(&end, b->size, size) || end > b->capacity) {
         return grow_for(b, size);
     }
     return b->data == NULL ? NULL : b->data + b->size;

@@ -2,7 +2,6 @@
 #ifndef LIB_BASE_COMMA_LIST_H
 #define LIB_BASE_COMMA_LIST_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /* Returns the next part that is not empty, without the blanks around it, or

@@ -3,7 +3,6 @@
 #define LIB_BASE_DIR_H
 
 #include <dirent.h>
-#include <stdbool.h>
 
 /* A directory that could not be opened has no entries. */
 struct dir {

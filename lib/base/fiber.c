@@ -1,6 +1,5 @@
 #include "lib/base/fiber.h"
 
-#include <stdbool.h>
 #include <stdlib.h>
 #include <sys/mman.h>
 #include <ucontext.h>

@@ -2,8 +2,6 @@
 #ifndef LIB_BASE_JSON_H
 #define LIB_BASE_JSON_H
 
-#include <stdbool.h>
-
 #include "lib/base/buf.h"
 #include "lib/base/fault.h"
 

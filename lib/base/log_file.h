@@ -3,7 +3,6 @@
 #ifndef LIB_BASE_LOG_FILE_H
 #define LIB_BASE_LOG_FILE_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 #include "lib/base/fault.h"

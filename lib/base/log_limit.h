@@ -3,7 +3,6 @@
 #ifndef LIB_BASE_LOG_LIMIT_H
 #define LIB_BASE_LOG_LIMIT_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Remembers the most recent events. Initialize it with zeros. */

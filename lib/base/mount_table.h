@@ -4,7 +4,6 @@
 #define LIB_BASE_MOUNT_TABLE_H
 
 #include <limits.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

@@ -4,8 +4,6 @@
 #ifndef LIB_BASE_OFFLINE_H
 #define LIB_BASE_OFFLINE_H
 
-#include <stdbool.h>
-
 #include "lib/base/time_units.h"
 
 /* How much longer the holder runs, to set up addresses and routes. */

@@ -8,8 +8,6 @@
 #ifndef LIB_BASE_OFFLOAD_H
 #define LIB_BASE_OFFLOAD_H
 
-#include <stdbool.h>
-
 #define OFFLOAD_SLEEP_MS 200
 
 /* Embedded in the caller's job.  The worker thread owns the job until

@@ -3,7 +3,6 @@
 #define LIB_BASE_PATH_H
 
 #include <limits.h>
-#include <stdbool.h>
 
 /* Writes "dir/name" into `ret`, and returns `ret`. The result is "" if the
  * path is too long. */

@@ -14,7 +14,6 @@
 #define LIB_BASE_SAFE_PATH_H
 
 #include <limits.h>
-#include <stdbool.h>
 #include <sys/types.h>
 
 #include "lib/base/fault.h"

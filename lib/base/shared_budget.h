@@ -5,7 +5,6 @@
 #ifndef LIB_BASE_SHARED_BUDGET_H
 #define LIB_BASE_SHARED_BUDGET_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* In the supervisor; children find the budget in their environment. Returns

@@ -2,7 +2,6 @@
 #ifndef LIB_BASE_SIZE_H
 #define LIB_BASE_SIZE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "lib/base/must.h"

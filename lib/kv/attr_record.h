@@ -9,7 +9,6 @@
 #ifndef LIB_KV_ATTR_RECORD_H
 #define LIB_KV_ATTR_RECORD_H
 
-#include <stdbool.h>
 #include <sys/stat.h>
 
 #include "lib/base/buf.h"

@@ -3,7 +3,6 @@
 #ifndef LIB_KV_BUDGET_H
 #define LIB_KV_BUDGET_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -2,7 +2,6 @@
 #ifndef LIB_KV_SKEW_H
 #define LIB_KV_SKEW_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* The times of files and directories do not go back between clocks that differ

@@ -7,7 +7,6 @@
 #ifndef LIB_NET_LIVENESS_H
 #define LIB_NET_LIVENESS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct liveness {

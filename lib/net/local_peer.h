@@ -2,8 +2,6 @@
 #ifndef LIB_NET_LOCAL_PEER_H
 #define LIB_NET_LOCAL_PEER_H
 
-#include <stdbool.h>
-
 /* Returns true if root, or the user that runs this process, has made the
  * accepted connection: to a unix socket, or from the address that it reached.
  * This only gives the connection priority, and grants no permission. */

@@ -6,7 +6,6 @@
 #ifndef NODE_PEER_HINTS_H
 #define NODE_PEER_HINTS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define NODE_HINT_SIZE 300

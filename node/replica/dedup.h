@@ -9,7 +9,6 @@
 #ifndef NODE_REPLICA_DEDUP_H
 #define NODE_REPLICA_DEDUP_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -12,7 +12,6 @@
 #ifndef NODE_REPLICA_PACE_H
 #define NODE_REPLICA_PACE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct pending;

@@ -13,7 +13,6 @@
 #ifndef NODE_REPLICA_THROTTLE_H
 #define NODE_REPLICA_THROTTLE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define THROTTLE_DELAY_MAX_NS INT64_C(1000000000)

@@ -4,7 +4,6 @@
 #define STORE_BACKEND_DAMAGE_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 
 #include "lib/base/fault.h"
 

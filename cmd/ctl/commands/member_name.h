@@ -2,7 +2,6 @@
 #ifndef CMD_CTL_COMMANDS_MEMBER_NAME_H
 #define CMD_CTL_COMMANDS_MEMBER_NAME_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Accepts a member's ID in hexadecimal, or its name. Call session_begin()

@@ -3,7 +3,6 @@
 #define CMD_CTL_COMMANDS_MOUNT_PATH_H
 
 #include <limits.h>
-#include <stdbool.h>
 
 #include "lib/base/buf.h"
 #include "lib/base/fault.h"

@@ -3,7 +3,6 @@
 #ifndef CMD_CTL_TOP_SCREEN_H
 #define CMD_CTL_TOP_SCREEN_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "lib/net/loop.h"

@@ -2,7 +2,6 @@
 #ifndef CMD_CTL_UI_SOCKET_OWNER_H
 #define CMD_CTL_UI_SOCKET_OWNER_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 /* `fd` is an accepted IPv4 socket. Returns false if no process in this network

@@ -8,7 +8,6 @@
 #ifndef LIB_NET_PEER_PEER_FLOW_H
 #define LIB_NET_PEER_PEER_FLOW_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

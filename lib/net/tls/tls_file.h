@@ -5,7 +5,6 @@
 #define LIB_NET_TLS_TLS_FILE_H
 
 #include <openssl/x509.h>
-#include <stdbool.h>
 
 #include "lib/base/fault.h"
 
