@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
 """Shares, deploys or elects real services of Debian 12 on machines under systemd, and prints a table of what happens.
 The exit status is 0 if every cell is right, 1 if one is not, and 2 if the machines cannot run here."""
 

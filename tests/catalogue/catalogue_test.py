@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real catalogue" tier=ci seconds=3600 online uninstrumented release=none
 """Every cell of the catalogue is right for three unlike services: nginx reloads, PostgreSQL has a unit that only groups
 others and needs a check, and Redis restarts. --entry chooses other services. Only the soak tries their later days,
 and deploys and elects them."""

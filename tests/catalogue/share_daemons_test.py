@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real catalogue of daemons" tier=soak seconds=3600 online release=catalogue
 """Shared daemons with habits of their own: units from generators, files that are read for each client, and settings
 that suit only one machine."""
 

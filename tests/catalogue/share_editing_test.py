@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real catalogue of editing" tier=soak seconds=3600 online release=catalogue
 """People and tools edit a shared /etc/nginx as they would on a plain disk, and no edit is lost."""
 
 import time

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real catalogue of outages" tier=soak seconds=3600 online release=catalogue
 """A shared nginx through crashes, full disks, old images, a restore and elections."""
 
 import os

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real catalogue of packages" tier=soak seconds=3600 online release=catalogue
 """Debian's package tools work on a shared service as they do without keelfs."""
 
 import dataclasses

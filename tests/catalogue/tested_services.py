@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
 """Regenerates the list of known services in docs/guides/SERVICES.md from the table of services."""
 
 import pathlib

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "tested services" tier=quick seconds=30 kind=tree
 """The manual lists the table of services, and the catalogue has an entry for each of its rows."""
 
 import difflib

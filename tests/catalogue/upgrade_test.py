@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real catalogue upgrade" tier=soak seconds=1800 online release=upgrade
 """A cluster of the previous release with real services is upgraded, taken back, upgraded again and taken back again,
 while every machine writes. Each upgrade converts two bound shares. The steps are those of UPGRADE.md for the static
 program. The output is a transcript."""

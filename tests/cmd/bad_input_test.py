@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "cmd bad_input" tier=quick seconds=120 alone
 """What `keelfs` says to wrong command lines and wrong places.  Each message is
 held against one rule: it says what was being done, what is wrong with which
 word, and what to do.  No test here needs a mount to succeed."""

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "cmd cluster" tier=quick seconds=300 alone
 """Three servers on loopback, as an operator starts them: the flags of a cluster,
 and that each one's mount shows what was written through another's."""
 

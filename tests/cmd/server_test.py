@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "cmd server" tier=quick seconds=240 alone
 """`keelfs server` as a process: warnings, signals, places that are in use, mounts
 that are dead or taken away."""
 

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "cmd share_owners" tier=ci seconds=1500 needs=owners_driver
 """Converts and checks the owners of a share, through share/owners_driver.c."""
 
 import contextlib

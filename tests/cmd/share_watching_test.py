@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "cmd share_watching" tier=ci seconds=300
 """What a running share notices, and what that costs, without systemd."""
 
 import contextlib

@@ -1,4 +1,5 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S PYTHONPATH=tests /usr/bin/python3
+# test: "real confinement" tier=ci seconds=900 disk
 """A user who is confined to one prefix sends valid requests, and can neither change nor learn anything outside it."""
 
 import os

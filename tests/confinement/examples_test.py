@@ -1,4 +1,5 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S PYTHONPATH=tests /usr/bin/python3
+# test: "real confinement examples" tier=ci seconds=600 disk
 """What the generator does not reach: an honest mount that meets the limits."""
 
 import contextlib

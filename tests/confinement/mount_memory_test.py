@@ -1,4 +1,5 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S PYTHONPATH=tests /usr/bin/python3
+# test: "real confinement mount memory" tier=ci seconds=1800 disk sanitize
 """A mount's memory follows its work and its machine, and a user's leases follow its quota."""
 
 import concurrent.futures

@@ -1,4 +1,5 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S PYTHONPATH=tests /usr/bin/python3
+# test: "real confinement tools" tier=quick seconds=900 disk
 """Root runs its commands on files that a confined user can change, and they act on nothing else."""
 
 import contextlib

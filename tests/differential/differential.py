@@ -1,4 +1,19 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real differential" tier=ci seconds=900 disk sanitize release=none args="--tap --calls 3000"
+# test: "real differential cached" tier=quick seconds=600 disk release=none args="--tap --calls 800 --kernel-cache"
+# test: "real differential processes" tier=ci seconds=600 disk release=none args="--tap --calls 2000 --processes"
+# test: "real differential plain keys" tier=quick seconds=600 disk release=none
+#   args="--tap --calls 1500 --plain-keys --aspects results,attributes,events"
+# test: "real differential long" tier=soak seconds=1800 disk args="--tap --calls 30000"
+# test: "real differential with several processes" tier=soak seconds=1800 disk args="--tap --calls 30000 --processes"
+# test: "real differential delayed" tier=soak seconds=1800 disk args="--tap --calls 3000 --delay-ms 5"
+# test: "real differential with the kernel cache" tier=soak seconds=1800 disk args="--tap --calls 20000 --kernel-cache"
+# test: "real differential with plain keys" tier=soak seconds=1800 disk
+#   args="--tap --calls 20000 --plain-keys --aspects results,attributes,events"
+# test: "real differential with read leases" tier=soak seconds=1800 disk args="--tap --calls 5000 --delay-ms 5 --read-leases"
+# test: "real differential regressions" tier=quick seconds=300 disk args="--tap --delay-ms 2 --replay {here}/regressions.txt"
+# test: "real differential regressions of processes" tier=quick seconds=120 disk
+#   args="--tap --processes --replay {here}/shared_regressions.txt"
 """Makes the same random calls on the mounts of a cluster and in a local directory, and reports the differences."""
 
 import argparse

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "differential self-check" tier=soak seconds=600 kind=slow
 """The differential test finds no difference between two local directories, and finds and shrinks planted ones."""
 
 import errno

@@ -1,4 +1,5 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S PYTHONPATH=tests /usr/bin/python3
+# test: "etcd access" tier=ci seconds=400
 """Permission checks of every method, every position in a transaction and every kind of caller, and the faults of
 published advisories.
 

@@ -1,4 +1,5 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S PYTHONPATH=tests /usr/bin/python3
+# test: "etcd users" tier=quick seconds=300
 """Users, roles and tokens: keelfs beside stock etcd, by random requests and as
 operators type them.
 MemberList without a user (D44) is tested in access_test.py.

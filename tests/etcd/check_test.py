@@ -1,4 +1,5 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S PYTHONPATH=tests /usr/bin/python3
+# test: "etcd initial check" tier=quick seconds=200
 """The feature gate InitialCorruptCheck: a member whose data is corrupt or differs from the others' serves no client.
 
 KEELFS=build/cmd/keelfs tests/etcd/check_test.py"""

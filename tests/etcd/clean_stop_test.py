@@ -1,4 +1,5 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S PYTHONPATH=tests /usr/bin/python3
+# test: "etcd clean stop" tier=ci seconds=600 release=timing
 """A clean stop or reload fails no request in flight, with or without TLS."""
 
 import contextlib

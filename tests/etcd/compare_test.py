@@ -1,4 +1,5 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S PYTHONPATH=tests /usr/bin/python3
+# test: "etcd compare" tier=quick seconds=60
 """The comparison itself: every field of every answer counts."""
 
 import os

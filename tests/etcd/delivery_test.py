@@ -1,4 +1,5 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S PYTHONPATH=tests /usr/bin/python3
+# test: "etcd delivery" tier=ci seconds=600
 """Every client gets every event, whichever header it resumes from and however it uses HTTP/2's flow control."""
 
 import contextlib

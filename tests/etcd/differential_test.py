@@ -1,4 +1,7 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S PYTHONPATH=tests /usr/bin/python3
+# test: "etcd differential" tier=ci seconds=300 sanitize
+# test: "etcd differential follower" tier=soak seconds=240 args="--three every expiry waiting"
+# test: "etcd differential self" tier=soak seconds=180 args="--self every changed lost"
 """keelfs beside stock etcd: random requests, the same to both.
 
     KEELFS=build/cmd/keelfs SEED=7 tests/etcd/differential_test.py [NAME...]

@@ -1,4 +1,5 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S PYTHONPATH=tests /usr/bin/python3
+# test: "etcd etcdctl" tier=quick seconds=180
 """Debian's etcdctl against a cluster of three: what an operator types.
 
     KEELFS=build/cmd/keelfs tests/etcd/etcdctl_test.py [--self] [NAME...]"""

@@ -1,4 +1,6 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S PYTHONPATH=tests /usr/bin/python3
+# test: "etcd examples" tier=soak seconds=240
+# test: "etcd reboot script" tier=ci seconds=60 args="shellcheck"
 """The examples, each through the API and by shell on the mounts of a cluster.
 
     KEELFS=build/cmd/keelfs tests/etcd/examples_test.py [--self] [NAME...]

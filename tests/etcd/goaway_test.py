@@ -1,4 +1,5 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S PYTHONPATH=tests /usr/bin/python3
+# test: "etcd goaway" tier=ci seconds=600
 """No request that a GOAWAY calls unprocessed has any effect, however long that frame waits to be sent (RFC 9113, 6.8)."""
 
 import contextlib

@@ -1,4 +1,5 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S PYTHONPATH=tests /usr/bin/python3
+# test: "etcd http" tier=quick seconds=200
 """Plain HTTP side by side with stock etcd: methods, paths and fields, as probes,
 load balancers, browsers and scanners send them.
 

@@ -1,4 +1,5 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S PYTHONPATH=tests /usr/bin/python3
+# test: "etcd json" tier=ci seconds=200 sanitize
 """JSON under /v3/ side by side with stock etcd: the same curl-like requests to
 both, as etcd's documentation and its clients send them (but for D29, D30, D31 and
 D32); no client shows a certificate here (D40), and only `../real/ops/ui/ui_test.py` a foreign origin (D41).

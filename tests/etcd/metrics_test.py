@@ -1,4 +1,5 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S PYTHONPATH=tests /usr/bin/python3
+# test: "etcd metrics" tier=ci seconds=300 disk
 """/metrics provides what etcd's alert rules and dashboard need.
 
 KEELFS=build/cmd/keelfs tests/etcd/metrics_test.py [NAME...]

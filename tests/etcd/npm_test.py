@@ -1,4 +1,5 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S PYTHONPATH=tests /usr/bin/python3
+# test: "etcd npm" tier=ci seconds=500
 """npm's `etcd3`, in the version of package.json, against keelfs.
 
 `./dev test` fetches the package into build/npm before the tests begin; where it is

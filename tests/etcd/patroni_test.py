@@ -1,4 +1,5 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S PYTHONPATH=tests /usr/bin/python3
+# test: "etcd patroni" tier=ci seconds=120
 """Patroni, which keeps PostgreSQL's leader in etcd and speaks JSON, against a
 cluster of three; without PostgreSQL.
 

@@ -1,4 +1,5 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S PYTHONPATH=tests /usr/bin/python3
+# test: "etcd python" tier=quick seconds=120
 """python3-etcd3 against keelfs: an unmodified client library of Debian.
 
     KEELFS=build/cmd/keelfs tests/etcd/python_test.py [--self] [NAME...]"""

@@ -1,4 +1,5 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S PYTHONPATH=tests /usr/bin/python3
+# test: "etcd restored snapshots" tier=ci seconds=600
 """Stock etcd keeps using a restored snapshot.  bbolt reads a tree that breaks its
 invariants, and panics only when it deletes from one.  Each snapshot is therefore
 emptied step by step, beside an etcd that got the same data through its API.

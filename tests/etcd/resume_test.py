@@ -1,4 +1,6 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S PYTHONPATH=tests /usr/bin/python3
+# test: "etcd resumed watches" tier=quick seconds=400
+# test: "etcd resumed watches self" tier=soak seconds=400 args="--self"
 """Watches that resume after the history budget has compacted.  They must get
 what stock etcd, which compacts nothing by itself, gives them (--self).
 

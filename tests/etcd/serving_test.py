@@ -1,4 +1,5 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S PYTHONPATH=tests /usr/bin/python3
+# test: "etcd serving" tier=quick seconds=300
 """How a member and the client commands present themselves: schemes, a member's
 first responses, and the encoding of JSON.  Each test also runs stock etcd or etcdctl.
 

@@ -1,4 +1,5 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S PYTHONPATH=tests /usr/bin/python3
+# test: "etcd slow watchers" tier=ci seconds=240 release=timing
 """Watchers that do not read, or read slowly: they cost a bounded buffer, lose
 nothing, and nobody else waits for them.
 

@@ -1,4 +1,5 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S PYTHONPATH=tests /usr/bin/python3
+# test: "etcd rules of 3.6" tier=ci seconds=120 release=timing
 """What etcd 3.4 cannot show: rules of etcd 3.6 and 3.7, from the specification.
 
     KEELFS=build/cmd/keelfs tests/etcd/spec_test.py [NAME...]"""

@@ -1,4 +1,5 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S PYTHONPATH=tests /usr/bin/python3
+# test: "etcd vanished clients" tier=ci seconds=200 release=timing
 """Clients that vanish: their connections are not closed, but no more packets arrive. A client that only stops reading
 has not vanished.
 
@@ -94,7 +95,7 @@ def they_are_asked_and_given_up() -> None:
         kind, left = timer_of(port, own) or ("none", 0.0)
         text = "%s: timer %s of %.1f s" % (server.name, kind, left)
         expect(left <= 30, text)
-        tap.expect_timely(kind == KEEPALIVE and left > 20, text)
+        tap.expect_unless_busy(kind == KEEPALIVE and left > 20, text)
         if make is servers.Keelfs:
             vanish(own)
             put = pb.PutRequest(key=b"a", value=b"b")

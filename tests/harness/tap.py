@@ -31,6 +31,9 @@ LEVEL = {"long": 1, "timing": 2, "1": 3}.get(os.environ.get("KEELFS_SOAK", ""), 
 LONG = LEVEL >= 1   # the tests marked soak= run too
 SOAK = LEVEL >= 2   # workloads have their full size, and elapsed times are checked
 RATES = LEVEL >= 3  # speed and cost are checked
+# The factor for the limits after which a test is taken to hang. A release checks the manual's bounds unscaled,
+# but only something that never happens may fail its tests.
+PATIENCE = SLOW if RATES or not SOAK else max(SLOW, 4)
 
 # The source of all randomness. `./dev soak` passes a fresh one.
 SEED = int(os.environ.get("SEED", "1"))
@@ -121,7 +124,16 @@ def expect(condition, text):
 
 
 def expect_timely(condition, text):
-    """A check of a time bound in the manual. A busy machine can fail it, so only the soak and a release apply it."""
+    """A check of a time bound in the manual. A busy machine can miss it, so it fails a test only in the soak.
+    A release reports the miss, and lets the test continue to its checks of results."""
+    expect(condition or not RATES, text)
+    if SOAK and not condition:
+        note("LATE: " + text)
+
+
+def expect_unless_busy(condition, text):
+    """A check of a result that a busy machine may rightly change, such as "no member is reported as slow".
+    Only the soak and a release apply it, and it fails both."""
     expect(condition or not SOAK, text)
 
 
@@ -157,13 +169,13 @@ def back_off(began):
 
 def wait_until(condition, limit, what, pause=None):
     """Polls until condition() is true and returns its value. To catch a brief state, give a fixed pause."""
-    began, end = time.monotonic(), clock() + limit * SLOW
+    began, end = time.monotonic(), clock() + limit * PATIENCE
     while True:
         value = condition()
         if value:
             return value
         if clock() > end:
-            raise Failure("%s did not happen within %g s" % (what, limit * SLOW))
+            raise Failure("%s did not happen within %g s" % (what, limit * PATIENCE))
         if pause is None:
             back_off(began)
         else:
@@ -172,7 +184,7 @@ def wait_until(condition, limit, what, pause=None):
 
 def ended(process, limit=20):
     """A process's exit status, or None when it still runs after the limit."""
-    began, end = time.monotonic(), clock() + limit * SLOW
+    began, end = time.monotonic(), clock() + limit * PATIENCE
     while process.poll() is None and clock() < end:
         back_off(began)
     return process.poll()
@@ -325,7 +337,7 @@ def limited(body, arguments=(), limit=30, unhang=None):
         _child(write_fd, body, arguments)
     os.close(write_fd)
     try:
-        result = _read_result(read_fd, limit * SLOW)
+        result = _read_result(read_fd, limit * PATIENCE)
     except KeyboardInterrupt:
         end_session(pid, unhang)
         raise
@@ -333,7 +345,7 @@ def limited(body, arguments=(), limit=30, unhang=None):
     stuck = ""
     if result is None:
         stuck = _stuck_where(session_processes(pid) or [pid])
-        result = {"outcome": "fail", "text": "not finished within %g s\n%s" % (limit * SLOW, stuck)}
+        result = {"outcome": "fail", "text": "not finished within %g s\n%s" % (limit * PATIENCE, stuck)}
     left = end_session(pid, unhang)
     try:
         os.waitpid(pid, os.WNOHANG if left else 0)

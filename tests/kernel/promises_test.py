@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real promises" tier=soak seconds=300
 """The promises that depend on the kernel, each checked once, which an emulated machine does in minutes.
 
 One member has two mounts, and the third is a remote mount. Each test gets the same new directory on all three."""

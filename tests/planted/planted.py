@@ -1,4 +1,6 @@
 #!/usr/bin/env python3
+# test: "planted texts" tier=ci seconds=30 kind=tree args="--texts"
+# test: "planted bugs" tier=soak seconds=600 kind=slow alone release=none args="{build}/planted --tap --sample 10 --seeds 200"
 """planted.py BUILD-DIR [--seeds N] [--only NAME,…] [--sample N] [--table] [--tap]
 planted.py --texts
 

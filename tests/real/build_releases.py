@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
 """Builds earlier releases from the repository's history, for tests and benchmarks.
 
 usage: build_releases.py [--cache DIRECTORY] [VERSION...]

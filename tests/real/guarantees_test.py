@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "guarantees" tier=ci seconds=30 kind=tree args="{build}"
 """Every promise of docs/internals/GUARANTEES.md has a test that `./dev test --all` runs, and tests/guarantees.txt,
 which names them, has no other promises."""
 

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
 """Takes the manual's picture of the web page. It needs chromium-driver and pngquant. Run it as root,
 from the top of the source tree:
 

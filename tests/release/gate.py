@@ -50,7 +50,7 @@ def with_full_names(plan):
 
 
 def carry_out(results, due):
-    """Runs the jobs, each after its build has passed. Those that fail most often start first."""
+    """Runs the jobs, each after its build has passed. Those that have failed most often in this checkout start first."""
     began, has_room, unbuilt = time.monotonic(), jobs.SpareCpu(), set()
 
     def ended(job, entry):
@@ -65,7 +65,7 @@ def carry_out(results, due):
     def may_start(job, running):
         return job.name not in unbuilt and has_room(job, running)
 
-    due = sorted(due, key=lambda job: (job.alone, -len(results.failed_runs(job)), program_of(job) not in parts.OFTEN_FAILING))
+    due = sorted(due, key=lambda job: (job.alone, -len(results.failed_runs(job))))
     jobs.run(builds_of(due) + due, ended, may_start)
 
 

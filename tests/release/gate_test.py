@@ -1,10 +1,12 @@
 #!/usr/bin/env python3
+# test: "release gate" tier=ci seconds=30 kind=tree
 """gate.py with parts that are shell scripts: what runs, what is kept, and when a commit is ready."""
 
 import contextlib
 import io
 import os
 import pathlib
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -71,6 +73,10 @@ def checks_of_parts():
     yield "the files follow the last part", release(), 0, "build files z", "\nready for a release"
     yield "an untracked file is named", release("--status"), 0, "", "warning: ran is untracked"
     yield "nothing is repeated", release(), 0, "", "\nready for a release"
+    yield "a missed time limit is reported", release("moving", m="echo '1..1\n# LATE: it took 9 s\nok 1'"), \
+        0, "m", "LATE moving/m: it took 9 s"
+    yield "it does not block", release(), 0, "", "missed time limits: 1\n  files       passed"
+    shutil.rmtree("build-release/runs/moving")
     yield "an optional part runs by name", release("moving", m="false"), 1, "m", "moving      FAILED"
     yield "its failure needs an explanation too", release(), 1, "", "not ready for a release: moving"
     commit()

@@ -19,34 +19,10 @@ ON_LINUX_6_12 = {
 # Examples of the manual and the tests of ordinary tools, each with the names of its tests if not all of them run.
 WITH_UUTILS = (["ops/manual/operations", "the answers and the daily tasks work"], ["fs/session"], ["fs/tools"], ["fs/past"],
                ["fs/manual"], ["fs/splice"])
-# These programs of the soak form parts of their own.
-SEPARATE = {"upgrade": ("real compat", "real mixed", "real stored_data"), "kubernetes": ("real chart", "real volumes"),
-            "archives": ("real dist",)}
-# These check the manual's time bounds, so their limits are not scaled. parts_test.py keeps the list complete.
-TIMING = ["real " + name for name in (
-    "busy_host", "cluster", "crashpoint", "deploy", "failover", "hops", "large", "lease", "links", "lock", "lock_cluster",
-    "maint", "members", "mistakes", "pulse", "quorum", "remote", "remote_cache", "restart", "space", "stall", "start",
-    "status", "status_faults", "stuck")] + [
-    "etcd clean stop", "etcd rules of 3.6", "etcd slow watchers", "etcd vanished clients"]
-# The part "soak" checks no times, so only the programs that would starve others run alone there.
-ALONE = ("real confinement slow clients", "real hostile", "torture")
-# With the same seed, the first program's work is the beginning of the second's.
-CONTAINED = {"real differential": "real differential long",
-             "real differential cached": "real differential with the kernel cache",
-             "real differential processes": "real differential with several processes",
-             "real differential plain keys": "real differential with plain keys"}
-# The part "sanitize" runs these besides the quick tier's programs.
-SANITIZED = {"etcd differential", "etcd json"} | {"real " + name for name in (
-    "backup", "cold", "confinement mount memory", "deploy_files", "differential", "failed_saves", "given", "join",
-    "lock_limits", "lone_program", "members", "past", "restore", "stored_data")}
-# These start first, after the programs that have failed in this checkout.
-OFTEN_FAILING = ("real crashpoint", "real differential long", "real page_race on two nodes", "real move", "real ui_changes",
-                 "real confinement", "real late_saves", "real mmap_faults", "real recover", "real restart")
-# These search or compare rates, which is left to ./dev soak.
-SEARCHES = ("planted bugs", "real growth")
-ON_EVERY_DEBIAN = ("package", "systemd")
-# Moving targets, and a kernel between two others that are checked.
-BY_NAME = ("linux-6.1", "linux-newest", "testing", "uutils")
+# These parts decide whether a commit is ready. The others run only if they are named.
+DECIDING = ("run", "ci", "upgrade", *DEBIANS, "archives", "catalogue", "sanitize", "threads", "linux-5.10")
+# A program chooses one of these parts with "release=" in its declaration.
+CHOSEN_PARTS = ("upgrade", "archives", "kubernetes")
 LONG_ENV = {**run.TEST_ENV, "KEELFS_SOAK": "long"}
 
 
@@ -80,60 +56,71 @@ def source_checks(tree):
 
 def checks(directory_of=lambda build: os.path.join(TOP, build)):
     """Returns the jobs of each part. Those that mostly wait come first, so that the others fill the idle time."""
-    def build_for(build, kinds, names=()):
+    def build_for(build, kinds):
         """Only the programs that run are built, so the unit tests are compiled once, with sanitizers."""
         directory = directory_of(build)
-        needed = run.targets_of(run.declared(directory, names, lambda found: found & kinds))
+        needed = run.targets_of(run.declared(directory, [], lambda found: found & kinds))
         needed |= run.untested_targets(directory) if "tree" in kinds else set()
         return run.build_job("build in " + build, directory, needed, None)
 
     builds = {"build": build_for("build", {"real", "slow", "tree"}), "build-asan": build_for("build-asan", {"real", "fast"}),
-              "build-tsan": build_for("build-tsan", {"real"}, run.UNDER_LOAD)}
+              "build-tsan": build_for("build-tsan", {"load"})}
 
-    def suite(build, mode, *kinds, names=()):
+    def suite(build, mode, *kinds):
         directory = directory_of(build)
-        tests = run.declared(directory, names, lambda found: found & set(kinds) and (mode == "soak" or "soak" not in found))
+        tests = run.declared(directory, [], lambda found: found & set(kinds) and (mode == "soak" or "soak" not in found))
         env = {**(LONG_ENV if mode == "soak" else run.TEST_ENV), "SEED": str(run.FIXED_SEED)}
         targets = run.introspect(directory, "targets")
         return [with_sources(run.with_env(run.test_job(test, directory, builds[build], mode), env), test, targets)
                 for test in tests]
 
+    def names(*suites):
+        return [test["name"] for test in run.declared(directory_of("build"), [], lambda found: found & set(suites))]
+
     soak = {job.name: job for job in suite("build", "soak", "real", "slow") + suite("build-asan", "soak", "fast")}
+
+    def take(part):
+        """Removes the programs from the soak that have chosen another part."""
+        return [soak.pop(name) for name in names("release-" + part)]
+
     parts = {"run": [command("dev run", "tests/release/first-run"),
-                     command("earlier releases", run.RELEASES, env=run.SOAK_ENV)]}
+                     command("earlier releases", run.RELEASES, env={**run.COMMON_ENV, **run.SOAK_ENV})]}
+    parts["ci"] = [*suite("build", "test", "real", "slow"), *suite("build-asan", "test", "fast"),
+                   *source_checks(suite("build", "test", "tree"))]
     for part, release in DEBIANS.items():
         packages = command("packages for " + part, "tests/release/debian", release)
         parts[part] = [run.with_env(dataclasses.replace(with_full_workload(job), real=True, after=packages),
                                     {"KEELFS_DEBIAN": os.path.join(TOP, "build-try", release)})
                        for job in suite("build", "soak", "systemd")]
-    parts.update({part: [with_full_workload(soak.pop(name)) for name in names] for part, names in SEPARATE.items()})
-    del soak["real catalogue"]  # it has only three of the entries
+    parts.update({part: list(map(with_full_workload, take(part))) for part in CHOSEN_PARTS})
     parts["catalogue"] = [command("catalogue " + path.stem, "tests/catalogue/catalogue_test.py", "--entry", path.stem,
                                   env={**run.COMMON_ENV, **run.TEST_ENV, "KEELFS": "build/cmd/keelfs", "KEELFS_SOAK": "1"},
                                   real=True, online=True, after=builds["build"])
                           for path in sorted(pathlib.Path(TOP, "tests/catalogue/entries").glob("*.sh"))]
-    parts["catalogue"] += [soak.pop(name) for name in list(soak) if name.startswith("real catalogue of ")]
-    parts["timing"] = [with_full_workload(soak.pop(name), KEELFS_SLOW="1") for name in TIMING]
-    parts["soak"] = [dataclasses.replace(job, alone=name in ALONE)
-                     for name, job in soak.items() if name not in (*SEARCHES, *CONTAINED)]
+    parts["catalogue"] += take("catalogue")
+    parts["timing"] = [with_full_workload(job, KEELFS_SLOW="1") for job in take("timing")]
+    take("none")
+    # This part checks no times, so only the programs that would starve others run alone.
+    greedy = names("greedy")
+    parts["soak"] = [dataclasses.replace(job, alone=name in greedy) for name, job in soak.items()]
     parts["sanitize"] = suite("build-asan", "sanitize", "real")
-    parts["threads"] = suite("build-tsan", "sanitize", "real", names=run.UNDER_LOAD)
+    parts["threads"] = suite("build-tsan", "sanitize", "load")
     for series in KERNELS:
         programs = {name: [program] for name, program in IN_GUESTS.items()}
         programs.update(ON_LINUX_6_12 if series == "6.12" else {})
         parts["linux-" + series] = [command("guest " + name, "tests/kernel/run", series, "env", "KEELFS=build/cmd/keelfs",
-                                            "KEELFS_SLOW=8", "/usr/bin/python3", *words, after=builds["build"])
+                                            "KEELFS_SLOW=8", "PYTHONPATH=tests", "/usr/bin/python3", *words,
+                                            after=builds["build"])
                                     for name, words in programs.items()]
     testing = command("build on Debian testing", "tests/release/testing")
     parts["testing"] = [command("unit tests", *testing.command, "./dev", "test", "--unit", after=testing,
                                 reads=inputs.TEST_PROGRAMS)]
     parts["uutils"] = [command(os.path.basename(name), *testing.command, *jobs.OWN_NETWORK, "env", "KEELFS_SLOW=4",
-                               "KEELFS=/checkout/build/cmd/keelfs", "python3", "tests/real/%s_test.py" % name, *tests,
+                               "KEELFS=/checkout/build/cmd/keelfs", "tests/real/%s_test.py" % name, *tests,
                                after=testing) for name, *tests in WITH_UUTILS]
-    parts["sources"] = source_checks(suite("build", "test", "tree"))
-    require_only(parts["debian-12"], ON_EVERY_DEBIAN)
-    require_only(parts["sanitize"], run.QUICK | SANITIZED)
-    for name in BY_NAME:
+    require_only(parts["debian-12"], names("release-every-debian"))
+    require_only(parts["sanitize"], names("quick", "sanitize"))
+    for name in parts.keys() - DECIDING:
         require_only(parts[name], ())
     return parts
 

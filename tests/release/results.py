@@ -69,6 +69,8 @@ class Results:
             return "runs only if it is named"
         states = [self.state(job) for job in part]
         runs = [run for job in part for run in self.runs(job)]
-        return "%-8s %3d of %3d programs passed; together %5.1f min, %5.1f min of CPU" % (
+        late = sum(len(report.LATE.findall(run["stdout"])) for job in part for run in self.runs(job)[-1:])
+        return "%-8s %3d of %3d programs passed; together %5.1f min, %5.1f min of CPU%s" % (
             min(states, key=STATES.index), states.count(PASSED), len(part),
-            sum(run["seconds"] for run in runs) / 60, sum(run["cpu"] for run in runs) / 60)
+            sum(run["seconds"] for run in runs) / 60, sum(run["cpu"] for run in runs) / 60,
+            "; missed time limits: %d" % late if late else "")

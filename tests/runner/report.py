@@ -11,6 +11,7 @@ import crashes
 
 LINE = re.compile(r"(not )?ok\b *(\d+)? *(?:- *)?(.*?)(?: *# *(skip|todo)\b[: ]*(.*))?$", re.I)
 PLAN = re.compile(r"1\.\.(\d+)(?: *# *skip\S*[: ]*(.*))?$", re.I)
+LATE = re.compile(r"^# LATE: (.*)", re.M)  # from tap.expect_timely()
 REASON = re.compile(r"# *skip: *(.*)$", re.I)
 
 # CI and a release accept these reasons. sshd and Postfix are installed only on the Debian machines.
@@ -25,7 +26,7 @@ NO_FUSE = "/dev/fuse cannot be opened"
 # This much of a failed test's output is repeated at the end.
 WHY_LINES, WHY_CHARACTERS = 6, 200
 
-# test: the name on its TAP line, or None if the program failed as a whole.
+# The field "test" is the name on its TAP line, or None if the program failed as a whole.
 Failure = collections.namedtuple("Failure", "title why test", defaults=[None])
 
 
@@ -173,6 +174,9 @@ def summarize(entries, strict=False, remark=None):
     show_skips(total.skipped)
     if remark:
         print("\n" + remark)
+    for entry in entries:
+        for text in LATE.findall(entry["stdout"]):
+            print("LATE %s: %s" % (entry["name"], text[:WHY_CHARACTERS]))
     for label, failures in (("FLAKY", total.flaky), ("FAILED", total.failed)):
         if failures:
             print()

@@ -1,4 +1,5 @@
 #!/usr/bin/env python3
+# test: "runner report" tier=ci seconds=30 kind=tree
 """report.py: a failure that is not counted is worse than none found.
 Each row is one run of a program, and the last line wanted."""
 

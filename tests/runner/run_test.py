@@ -1,4 +1,5 @@
 #!/usr/bin/env python3
+# test: "runner run" tier=ci seconds=30 kind=tree
 """run.py on a small project of shell scripts: what runs where, with which seed, and how often."""
 
 import os
@@ -29,9 +30,8 @@ test('unbuilt', script, args: 'unbuilt', suite: 'fast',
   depends: custom_target(output: 'nothing', command: find_program('false')))
 """
 
-# "real session" is in quick.txt.
 TIERS = """project('tiers')
-test('real session', find_program('fails_once'), args: 'listed', suite: 'real')
+test('real session', find_program('fails_once'), args: 'listed', suite: ['real', 'quick'])
 foreach name, suite : {'unit': 'fast', 'unit server': 'real', 'replay': ['fast', 'fuzz']}
   test(name, find_program('sh'), args: ['-c', 'echo >>"$0.runs"', name, meson.project_build_root()], suite: suite)
 endforeach

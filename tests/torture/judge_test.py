@@ -1,3 +1,5 @@
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "torture judge" tier=ci seconds=30 kind=slow
 """The judge, on histories whose verdict is known: one that says yes to all
 proves nothing."""
 

@@ -1,4 +1,5 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S PYTHONPATH=tests /usr/bin/python3
+# test: "torture" tier=soak seconds=240 greedy args="--tap --seconds 40"
 """torture.py [--minutes M | --seconds S] [--members N] [--seed N] [--round-trip MS] [--mbit N] [--old PROGRAM]
            [--mount-at MS]... [--think MS] [--tap]
 

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "ctl answers" tier=quick seconds=200
 """The commands against mock members that send invalid or unusual responses."""
 
 import os

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "ctl progress" tier=quick seconds=200
 """Long-running commands show their progress on a terminal, and nowhere else."""
 
 import json

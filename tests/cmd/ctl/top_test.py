@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "ctl top" tier=quick seconds=200
 """`keelfs top` against members that respond, are down, or hang."""
 
 import fcntl

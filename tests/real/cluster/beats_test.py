@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real beats" tier=ci seconds=180
 """A member sends its status to idle remote mounts, which then need not poll."""
 
 import contextlib

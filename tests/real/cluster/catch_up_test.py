@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real catch_up" tier=quick seconds=400 load
 """Members that need a snapshot: what they answer until then, and connections
 that fail while it is sent."""
 

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real cluster_restart" tier=ci seconds=300 disk
 """Members that restart, fall behind, or find their log damaged.
 
 --transfers N: how often a follower is killed while it takes the whole state

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real cluster" tier=quick seconds=300 alone release=timing
 """Three nodes hold one keyspace: what is written on one is read on any, the
 leader may die, and a minority knows that it is one.
 
@@ -368,7 +369,7 @@ def a_slow_follower_does_not_slow_the_others(base):
             before * 1e3, min(during) * 1e3, slow.name, len(during)))
         tap.expect_rate(min(during) < 2 * before or late > 1,
                         "p50 went from %.2f to %.2f ms" % (before * 1e3, min(during) * 1e3))
-        tap.expect_timely(c.leader() is leader, "the leader changed because a follower was slow")
+        tap.expect_unless_busy(c.leader() is leader, "the leader changed because a follower was slow")
         calls.put(other.root + "/f", b"after")
         expect_equal(calls.read(slow.root + "/f"), b"after", "on the slow one, when it is back")
         c.agree()

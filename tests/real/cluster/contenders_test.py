@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real contenders" tier=quick seconds=300
 """A long queue for an etcd lock or election keeps its order and its permission checks."""
 
 import base64

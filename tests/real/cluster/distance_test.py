@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real distance" tier=ci seconds=240
 """Members that are far apart, behind a thin link, or at a new address."""
 
 import contextlib

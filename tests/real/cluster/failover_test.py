@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real failover" tier=quick seconds=400 release=timing
 """How soon a lost leader is replaced, and how soon a remote mount leaves a frozen member."""
 
 import contextlib

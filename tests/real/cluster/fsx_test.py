@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real fsx" tier=quick seconds=450
 """One file beside a model of it, after the idea of Apple's fsx: random reads,
 writes, truncations, holes and zeros at random places, syncs, sizes, closes and
 opens on any of three nodes' mounts, while leaders are killed. A second run adds

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real links" tier=quick seconds=240 release=timing
 """Connections between members that are slow, late or lose data. Each member is reached through a proxy that the test
 controls."""
 

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real lock_cluster" tier=quick seconds=500 release=timing
 """Locks in a cluster whose members crash, pause and lose the quorum.
 
 --seconds N: how long counters are incremented under faults (default 45)."""

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real members" tier=ci seconds=700 sanitize release=timing
 """Members come and go while the cluster runs, driven by stock etcdctl."""
 
 import os

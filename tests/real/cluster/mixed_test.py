@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real mixed" tier=ci seconds=1200 release=upgrade
 """Members of the previous release and of this one form one cluster, so that it
 can be upgraded member by member while it serves. Older members are refused.
 

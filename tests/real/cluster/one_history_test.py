@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real one_history" tier=ci seconds=600
 """A single member meets members that have its cluster's ID and another history."""
 
 import os

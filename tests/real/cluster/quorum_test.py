@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real quorum" tier=quick seconds=240 release=timing
 """Mounts without a quorum, and at boot (docs/operations/OUTAGES.md)."""
 
 import fcntl

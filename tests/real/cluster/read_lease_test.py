@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real read_lease" tier=ci seconds=900
 """Members that serve linearizable reads locally under read leases, and the effect on writers and readers when a
 holder vanishes, pauses or stops."""
 

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real repair" tier=ci seconds=1800 disk
 """One machine is quietly wrong: its disk was emptied, a bit has flipped in its store, or its data has diverged."""
 
 import base64

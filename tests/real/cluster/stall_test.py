@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real stall" tier=ci seconds=600 disk release=timing
 """A disk that has stalled: a frozen filesystem on a loop device."""
 
 import concurrent.futures

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real stuck" tier=ci seconds=180 disk release=timing
 """A mount whose node is stopped, killed, or without a quorum: every system call
 comes back or can be ended by a signal within the mount's timeout, and no process
 is left behind in one.

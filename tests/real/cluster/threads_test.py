@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real threads" tier=threads seconds=300 load
 """Keeps all threads of a member busy at once, for `./dev sanitize --threads`."""
 
 import base64

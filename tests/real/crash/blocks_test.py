@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real blocks" tier=ci seconds=1800 disk
 """Whole blocks of a member's store or WAL turn into garbage, or fail with EIO."""
 
 import collections

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real crash" tier=quick seconds=240 disk
 """kill -9 at a random moment under write load, again and again on the same
 data: nothing acknowledged is lost, nothing is invented, revisions unbroken.
 

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real crashpoint" tier=ci seconds=600 disk release=timing args="--points 1"
 """Scripted workloads, with every write-class system call that a node makes on
 its data directory as a point at which things go wrong, in six modes:
 

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real damage" tier=quick seconds=240 disk
 """Damaged files: one flipped bit, a zeroed sector, a cut end, in the log or the
 store of a stopped node.  The next start either refuses and says what is wrong,
 or serves right values and errors: never a wrong value, never a silent loss.

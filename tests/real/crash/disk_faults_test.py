@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real disk_faults" tier=quick seconds=900 disk
 """Administration on a disk that fails at any step: nothing is lost, and a second attempt succeeds.
 
 --points 1000 visits every step in every mode. crashpoint_test.py covers writes, snapshots and member changes."""

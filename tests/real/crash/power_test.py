@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real power" tier=ci seconds=400 disk
 """Lost power, full disks, failing syncs: on real file systems on loop devices
 and, for failing syncs, by strace on the unmodified binary."""
 

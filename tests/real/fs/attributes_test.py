@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real attributes" tier=quick seconds=180
 """filesystem.md sections 2, 6 and 9: stat, times, extended attributes, errors."""
 
 import errno

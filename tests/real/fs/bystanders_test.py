@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real bystanders" tier=quick seconds=400
 """Processes beside a writer: children that inherit its descriptor, and programs that sync or copy its open file."""
 
 import ctypes

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real callers" tier=ci seconds=200
 """What the member learns about its callers from the kernel, and what it does when it cannot see them. Permissions
 are compared with a local disk."""
 

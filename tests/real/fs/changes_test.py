@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real changes" tier=ci seconds=540
 """`keelfs changes` and `keelfs undo`."""
 
 import contextlib

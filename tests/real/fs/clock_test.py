@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real clock" tier=ci seconds=300 uninstrumented
 """A wrong clock harms only its own machine, and only until it is corrected."""
 
 import datetime

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real close_write" tier=quick seconds=300
 """CLOSE_WRITE means that the writer closed the file (guarantee E3).
 
 Each scenario runs in a local directory and on a mount. It pauses at every `yield`. There, the watchers on all kinds of

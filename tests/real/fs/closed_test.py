@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real closed" tier=ci seconds=800
 """With authentication, other local users cannot read what applications store (docs/operations/SECURITY.md)."""
 
 import contextlib

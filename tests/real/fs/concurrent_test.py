@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real concurrent" tier=soak seconds=240
 """Several processes make random calls on a few names at once, through two mounts.
 
 The differential test makes one call at a time. Here the order is unknown, so only what must hold in any order is checked."""

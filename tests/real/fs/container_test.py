@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real container" tier=quick seconds=400
 """Namespaces: a mount works normally if the member is in a container, or the programs are. The programs' output and
 files are compared with a local disk, seen from the same namespaces."""
 

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real control" tier=quick seconds=120
 """Compares `.keelfs` with what the client port reports."""
 
 import os

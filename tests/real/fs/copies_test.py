@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real copies" tier=quick seconds=400
 """Copying in and out preserves files and their extended attributes, and modes apply to other users whatever the
 kernel caches. The expected results come from the same script on a local disk."""
 

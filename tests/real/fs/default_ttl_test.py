@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real default_ttl" tier=quick seconds=400
 """A file and its lease are stored in one revision, as by a put with a lease in etcd."""
 
 import contextlib

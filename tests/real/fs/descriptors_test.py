@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real descriptors" tier=quick seconds=120
 """Descriptors that stay open, bind mounts, programs and mappings, while their file changes."""
 
 import contextlib

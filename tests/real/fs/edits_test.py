@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real edits" tier=quick seconds=400
 """A small edit of a large file stores and transfers little, and leaves the bytes that it leaves on a local disk."""
 
 import contextlib

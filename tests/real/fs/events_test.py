@@ -1,4 +1,7 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real events on keelfs" tier=ci seconds=400 args="--store keelfs"
+# test: "real events on etcd" tier=soak seconds=400 args="--store etcd"
+# test: "real events" tier=quick seconds=300
 """inotify between two mounts of one node (filesystem.md section 5).
 
 Changes are made through one mount while the other is watched; then the other

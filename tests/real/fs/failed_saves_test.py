@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real failed_saves" tier=ci seconds=600 sanitize
 """A write is saved, or its writer is told, although no writer here checks `close`. A failure that begins after the last
 write is logged and counted instead, and destroys no other file."""
 

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real fence" tier=quick seconds=360
 """A lost lock stops the changes of `flock FILE COMMAND`, on every kind of mount."""
 
 import os

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real file_handles" tier=quick seconds=120
 """A handle of name_to_handle_at(2) stays valid for as long as its file exists."""
 
 import ctypes

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real fresh on two nodes" tier=quick seconds=240 args="--nodes"
 """Every read on one member shows what was just acknowledged on another."""
 
 import os

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real given" tier=ci seconds=180 sanitize
 """Files keep the mode, owner, group and times that programs set, and links keep their targets. The same script runs
 on a local disk and on a mount, and must print the same. The other mount must then show what the first one does."""
 

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real handover" tier=quick seconds=240
 """Programs on a member's mounts do not notice a reload (SIGUSR2). Each program starts before the reload, and is
 checked after it."""
 

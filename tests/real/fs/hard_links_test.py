@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real hard_links" tier=ci seconds=600
 """Hard links: all names are one file on every mount. Where a local disk can run a script, it gives the expected
 result."""
 

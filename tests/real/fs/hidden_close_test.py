@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real hidden_close" tier=quick seconds=400
 """keelfs runs in a pid namespace of its own, so it cannot see which close is the last. A close that succeeds still means
 that the file is stored, as on a local disk."""
 

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real history_reads" tier=ci seconds=540
 """The history commands read all the history that they need, with few requests."""
 
 import base64

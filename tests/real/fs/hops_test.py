@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real hops" tier=quick seconds=120 release=timing
 """Names change places all the time, through all mounts of one node and of three
 (renames that replace nothing, exchanges, directories), while files are written
 under them.  Nothing is ever removed: whatever was acknowledged is in some file at
@@ -82,7 +83,7 @@ def none_failed(body, *arguments):
     errors = body(*arguments)
     # The kernel walks a path twice at most; a name that has gone both times is ESTALE.
     for name in ("open ESTALE", "rename2 ESTALE"):
-        tap.expect_timely(errors.pop(name, 0) <= 3, "%s, time and again" % name)
+        tap.expect_unless_busy(errors.pop(name, 0) <= 3, "%s, time and again" % name)
     expect_equal(errors, {}, "calls that failed")
 
 

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real interfaces" tier=quick seconds=400
 """File leases, fanotify, ACLs that equal a mode, and `rsync -X`. With KEELFS_PLAIN=DIRECTORY, the tests that a local
 disk passes run there."""
 

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real kernel_cache_stress" tier=ci seconds=1300
 """One process changes names that the kernel has cached, through any mount or the API, while others look at them.
 
 The state of each subject is a function of its version. What a process sees must be the state of a version between the

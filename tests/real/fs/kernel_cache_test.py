@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real kernel_cache" tier=quick seconds=600
 """The kernel's cache on linearizable mounts: the requests that it saves, and what it shows when its member dies, stops or
 reloads."""
 

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real large" tier=quick seconds=400 disk alone release=timing
 """Large files are written completely or not at all, on every member, and cost only as much as what changed."""
 
 import glob

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real late_saves" tier=ci seconds=600
 """A save that meets a cut, a slow link or a slow disk never damages a file: it arrives whole, or it is logged and counted."""
 
 import concurrent.futures

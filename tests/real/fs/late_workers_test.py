@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real late_workers" tier=ci seconds=400
 """Programs get the right results although strace delays the mount's worker threads, as an overloaded machine does."""
 
 import os

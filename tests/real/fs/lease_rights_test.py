@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real lease_rights" tier=quick seconds=200
 """A lease gives a local user no way to remove, keep or learn a name that the file modes protect."""
 
 import contextlib

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real lease" tier=quick seconds=400 release=timing
 """Leases by shell on three nodes: who stops renewing goes, everywhere; who
 renews stays, whatever happens to leaders.
 

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real lock_coherence" tier=ci seconds=600
 """Processes on two mounts take turns under a lock, and keep their descriptors open in between. Every random call must
 give the result that it gives on a local disk. SEEDS=FIRST-LAST selects other seeds."""
 

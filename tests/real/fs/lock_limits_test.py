@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real lock_limits" tier=ci seconds=420 sanitize
 """Locks exclude other mounts at every size of their records, and fail with ENOLCK past their limits."""
 
 import base64

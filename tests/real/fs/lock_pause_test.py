@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real lock_pause" tier=ci seconds=900
 """With default options, a job under `flock` never runs beside its successor, and survives if it has none. A lock lasts 14 s,
 so each test covers several kinds of mount at once."""
 

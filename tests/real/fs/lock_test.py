@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real lock" tier=quick seconds=500 release=timing
 """Locks of flock(2) and fcntl(2), as programs use them. These tests must also pass on any other filesystem, where
 the two mounts are one directory."""
 

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real loops" tier=quick seconds=60
 """Two loops: one process rewrites a file (truncate, two writes, close) with
 values of 1 to 100,000 bytes, readers on both mounts read it all the time.  No
 value is ever empty, torn, older than one seen before, or older than what was

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real manual" tier=quick seconds=180
 """The manual's pages about the filesystem match the product.
 
 An example is an indented line `$ COMMAND` followed by its output, in which `…` matches any text.

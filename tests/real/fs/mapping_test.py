@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real mapping" tier=quick seconds=180
 """filesystem.md section 1: which path names which key.  The key is read back
 from user.keelfs.key, so the test needs no other interface."""
 

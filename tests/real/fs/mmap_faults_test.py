@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real mmap_faults" tier=ci seconds=600
 """Writable shared mappings while their mount reloads, restarts, crashes or loses its lease."""
 
 import contextlib

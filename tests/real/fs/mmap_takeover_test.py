@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real mmap_takeover" tier=quick seconds=600
 """Shared memory and its files pass from one machine to another, after a close or a failure."""
 
 import contextlib

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real mmap on two nodes" tier=ci seconds=900 args="--nodes"
 """Shared mappings and the page cache, on two mounts. mmap_faults_test.py adds crashes and reloads."""
 
 import contextlib

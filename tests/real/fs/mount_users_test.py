@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real mount_users" tier=quick seconds=120
 """Local users on a member's mount are mapped to users of the store, and have those users' permissions."""
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real mounting" tier=quick seconds=400
 """mount(8), /etc/fstab, and every clean way in which a mount ends."""
 
 import os

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real moves" tier=quick seconds=240
 """Directories that another mount moves while this one uses them. Each test runs in both directions between a member's
 mount and a remote one. Keys that are put over the API make directories without marker keys."""
 

@@ -1,4 +1,8 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real names on two nodes" tier=soak seconds=400 args="--nodes"
+# test: "real names on keelfs" tier=soak seconds=300 args="--store keelfs"
+# test: "real names on etcd" tier=soak seconds=300 args="--store etcd"
+# test: "real names" tier=quick seconds=240
 """filesystem.md sections 1, 3 and 4: making, removing and renaming."""
 
 import os

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real nfs" tier=manual
 """Exports mounts with the kernel's NFS server, and compares them with an export of tmpfs.
 
 It takes over the machine's NFS server, so it runs only in a guest:

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real noopen" tier=ci seconds=600
 """The mount option noopen (docs/reference/MOUNT-OPTIONS.md), on a member and on a remote mount."""
 
 import contextlib

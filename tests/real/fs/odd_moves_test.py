@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real odd_moves" tier=ci seconds=600
 """Moves that no rename makes: between nested names, of markers alone, of prefixes that are no directories, and with
 any `along`. A mount survives them, shows the store's keys, and renames nothing that they did not name."""
 

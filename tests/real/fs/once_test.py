@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real once" tier=quick seconds=1500
 """A remote mount's write is applied exactly once, whatever happens to its member and whoever else writes the file."""
 
 import collections

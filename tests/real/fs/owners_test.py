@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real owners" tier=ci seconds=900
 """In a new cluster, and below a marked directory, a file has the same owner on machines whose IDs differ."""
 
 import contextlib

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real page_race on two nodes" tier=soak seconds=900 args="--nodes"
 """Readers of the page cache race appends and rewrites. On a local disk they only get bytes that were written.
 
 The races depend on scheduling, so this program runs in the soak. RACE_SECONDS is the duration of each race."""

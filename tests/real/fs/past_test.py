@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real past" tier=ci seconds=300 sanitize
 """Ordinary programs read past revisions of the tree, and its changes as lines of text. A past revision is compared
 with a copy that was made on a local disk at the time."""
 

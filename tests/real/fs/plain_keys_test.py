@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real plain_keys" tier=ci seconds=600
 """With keys=plain, an application that watches its keys sees one put for each
 save, and neither directories nor temporary files."""
 

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real private" tier=ci seconds=200 disk
 """Private files stay private: in .keelfs, and after `keelfs revert`.
 
 What another user may read is compared with what the tree itself gave that user at the time."""

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real programs" tier=soak seconds=600
 """The programs of docs/reference/FILESYSTEM.md that tools_test.py lacks, with default mount options.
 
 Each script starts in the directory $A. $B is the same directory on another mount, and $T is a local one."""

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real range_lease" tier=ci seconds=900
 """Remote mounts with range leases: they send few requests, and show every acknowledged change."""
 
 import contextlib

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real reading" tier=quick seconds=240
 """filesystem.md section 3: what a reader may rely on."""
 
 import ctypes

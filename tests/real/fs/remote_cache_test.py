@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real remote_cache" tier=ci seconds=900 release=timing
 """`keelfs mount` with consistency=available and cache_dir= (docs/operations/OUTAGES.md, docs/guides/REMOTE.md)."""
 
 import contextlib

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real remote_faults" tier=quick seconds=400
 """`keelfs mount` when a member hangs, credentials are refused or renewed, or a proxy is in between."""
 
 import contextlib

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real remote_prefix" tier=ci seconds=600
 """`keelfs mount`: the permissions and the bytes that a mount needs, large files, and other versions."""
 
 import contextlib

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real remote" tier=quick seconds=500 release=timing
 """`keelfs mount`: mounting a cluster that runs on other machines. The filesystem's behaviour on such a mount is
 covered by the other test files, run with --store."""
 

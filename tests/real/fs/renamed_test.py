@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real renamed on two nodes" tier=soak seconds=1800 args="--nodes"
 """A directory that was renamed on another mount has only its new name, while other processes walk through both.
 Older kernels differ here: run it with tests/kernel/run, too."""
 

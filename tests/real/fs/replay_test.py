@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real replay" tier=quick seconds=180 load
 """The node dies while it replays changes on its own mount: nothing may hang,
 and the next start mounts over what is left (filesystem.md sections 5 and 9)."""
 

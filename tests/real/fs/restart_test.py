@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real restart" tier=ci seconds=900 release=timing
 """Under a service manager with a descriptor store, a mount outlives a restart and a crash of its process."""
 
 import contextlib

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real revert" tier=ci seconds=540
 """`keelfs log`, `diff` and `revert` with paths, large files and large directories."""
 
 import os

@@ -1,4 +1,7 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real saves on keelfs" tier=ci seconds=400 args="--store keelfs"
+# test: "real saves on etcd" tier=soak seconds=400 args="--store etcd"
+# test: "real saves" tier=ci seconds=300
 """Programs save a file in various ways: by a copy, by a backup and a new file, or by a temporary file. In each case
 the name keeps its lease, and no backup has one."""
 

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real serializable" tier=quick seconds=240
 """With consistency=serializable, changes that no replay reports also leave the kernel's cache (guarantee R8)."""
 
 import contextlib

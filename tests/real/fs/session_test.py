@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real session" tier=quick seconds=120
 """The session that the product promises to a person at a shell, line by line:
 everything here is an unmodified program."""
 

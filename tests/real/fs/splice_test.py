@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real splice" tier=quick seconds=240
 """Readers that use sendfile or splice, on both of the kernel's paths.
 
 Linux 6.5 to 7.3 reads for these calls through the page cache. Other kernels send each read to the mount, as all kernels

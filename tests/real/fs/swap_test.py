@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real swap" tier=quick seconds=600
 """A path that always exists is found while its directory is swapped.
 
 A relay cuts a remote mount off at each of a system call's requests in turn, so

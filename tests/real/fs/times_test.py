@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real times" tier=quick seconds=180
 """mtime and ctime move as on a local disk, and a member's mount and `keelfs mount` agree on them."""
 
 import ctypes

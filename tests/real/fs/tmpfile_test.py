@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real tmpfile" tier=quick seconds=300
 """O_TMPFILE creates a file without a key, and linkat publishes all of it in one revision."""
 
 import contextlib

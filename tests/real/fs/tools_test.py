@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real tools" tier=quick seconds=300
 """Programs that have never heard of us work on the mount (filesystem.md
 section 11): copying, archiving, editing, searching, version control."""
 

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real trial_history" tier=ci seconds=780
 """What a share needs of the history commands and of a directory's extended attributes."""
 
 import contextlib

@@ -1,4 +1,7 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real txn" tier=quick seconds=240
+# test: "real txn on keelfs" tier=ci seconds=240 args="--store keelfs"
+# test: "real txn on etcd" tier=ci seconds=240 args="--store etcd"
 """.keelfs/txn: transactions by the shell, Python and plain programs, on a member's own mount and, with --store, on
 remote mounts."""
 

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real undo_advice" tier=ci seconds=540
 """`keelfs undo` takes back a whole mistake in the right cluster, or says what is left and how to go on."""
 
 import contextlib

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real undo" tier=quick seconds=240
 """`keelfs log`, `diff` and `revert` with times, and names that are both a key and a path."""
 
 import datetime

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real unsaved" tier=ci seconds=400
 """The data of a save that is given up stays on the machine's disk (docs/reference/SAVES.md)."""
 
 import contextlib

@@ -1,4 +1,6 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real views on two nodes" tier=ci seconds=400 args="--nodes"
+# test: "real views" tier=quick seconds=240
 """Ordinary programs, which know nothing of revisions,
 behave on a mount as they do on a local disk."""
 

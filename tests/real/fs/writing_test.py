@@ -1,4 +1,7 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real writing on keelfs" tier=ci seconds=300 args="--store keelfs"
+# test: "real writing on etcd" tier=soak seconds=300 args="--store etcd"
+# test: "real writing" tier=quick seconds=240
 """filesystem.md section 4: when what was written becomes visible, and how."""
 
 import concurrent.futures

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real growth" tier=soak seconds=1800 alone release=none
 """No cost grows faster than its job: each job runs at its usual size and at ten times that (README.md)."""
 
 import base64

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real shortcuts" tier=quick seconds=150
 """The shortcuts that keep costs linear change no result."""
 
 import base64

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real chart" tier=soak seconds=10800 online release=kubernetes
 """The members of the Helm chart, on a real Kubernetes node. The tests build on each other."""
 
 import os

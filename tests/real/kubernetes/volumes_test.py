@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real volumes" tier=soak seconds=5400 online release=kubernetes
 """Pods with keelfs volumes, on a real Kubernetes node. The output is a transcript.
 
 The second test installs the chart, and the later ones use that installation."""

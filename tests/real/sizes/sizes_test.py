@@ -1,4 +1,5 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S PYTHONPATH=tests /usr/bin/python3
+# test: "real sizes" tier=ci seconds=3600 disk
 """No behaviour changes at an internal size: see README.md."""
 
 import os

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "backup_copy" tier=systemd seconds=600
 """The recipe in "Copies" of docs/operations/BACKUP.md, with rclone under a real systemd. The output is a transcript.
 
 It takes the same variables as package_test.py."""

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real backup" tier=ci seconds=500 disk sanitize
 """Scheduled backups, and the members of a restored cluster (docs/operations/BACKUP.md)."""
 
 import contextlib

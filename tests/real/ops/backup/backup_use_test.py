@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real backup_use" tier=ci seconds=500 disk
 """Old backups, their copies, and `keelfs mount BACKUP DIR` (docs/operations/BACKUP.md)."""
 
 import contextlib

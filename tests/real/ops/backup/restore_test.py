@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real restore" tier=ci seconds=600 sanitize
 """Automatic backups, the recovery key and `keelfs restore` (docs/operations/BACKUP.md)."""
 
 import glob

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "systemd_restore" tier=systemd seconds=600
 """A cluster is destroyed and restored from an automatic backup, from the packages under a real systemd. The output is
 a transcript.
 

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real compat" tier=ci seconds=900 release=upgrade
 """What the programs of earlier releases set up and saved works with this one."""
 
 import contextlib

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
 """Lists the names of a program's stable interfaces (docs/reference/STABILITY.md), one on each line.
 
 As root, after a release: tests/real/ops/compat/interfaces.py PROGRAM >tests/compat/interfaces.txt

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real stability" tier=ci seconds=300
 """Checks the promise of docs/reference/STABILITY.md against the names that the last release had."""
 
 from pathlib import Path

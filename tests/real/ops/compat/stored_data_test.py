@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real stored_data" tier=ci seconds=900 sanitize release=upgrade
 """What earlier releases stored opens, with everything that was in it.
 
 tests/compat/N holds the data that release N left, and what it showed then:

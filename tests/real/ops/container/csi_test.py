@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real csi" tier=ci seconds=1100
 """`keelfs csi` through its socket, with `keelfs keep` and `keelfs secret`. Field numbers and status codes are those
 of the CSI specification. tests/real/kubernetes has the tests with a real kubelet."""
 

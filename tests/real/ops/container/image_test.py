@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real image" tier=ci seconds=600 disk
 """The container image of the program under test: umoci verifies and unpacks it, and enter.py runs it
 with the rights that docs/guides/CONTAINERS.md names, and without each of them."""
 

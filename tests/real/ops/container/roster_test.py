@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real roster" tier=ci seconds=1100
 """`keelfs start` and the commands that set up its members, with a directory as each container's volume."""
 
 import os

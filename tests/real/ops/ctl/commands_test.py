@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real commands" tier=ci seconds=300
 """What all commands have in common: flags, output formats, help, and users' text on a terminal."""
 
 import base64

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real ctl" tier=ci seconds=900
 """Compares the commands with stock etcdctl. Both programs run each line, on two servers with the same history, and
 must give the same output and exit status.
 

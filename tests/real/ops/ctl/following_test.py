@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real following" tier=ci seconds=700
 """Long-running commands follow their cluster's members, and say when they have lost contact."""
 
 import json

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real input" tier=quick seconds=360
 """Files in the forms that editors save either work or are refused with the cause. Oversized input is refused in
 bounded memory. Limits that refuse clients are logged."""
 

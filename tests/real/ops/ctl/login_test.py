@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real login" tier=quick seconds=300
 """Long-running commands log in again when users change or their token ends.
 
 They print what etcdctl prints on a cluster whose users stay as they are."""

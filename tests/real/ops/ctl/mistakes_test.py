@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real mistakes" tier=ci seconds=600 release=timing
 """Crosses every command with the common mistakes. Each message must name the cause and the remedy.
 
 The commands and their arguments come from the help, so a new command joins by itself. If a mistake cannot

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real retry" tier=ci seconds=300
 """A command repeats a request that a stopping server has not processed (RFC 9113, 8.7), and no other write."""
 
 import contextlib

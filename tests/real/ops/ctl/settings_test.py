@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real settings" tier=ci seconds=500
 """Commands see a machine's settings as its service does, and use or mention all that they are given."""
 
 import glob

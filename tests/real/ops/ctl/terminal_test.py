@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real terminal" tier=ci seconds=300
 """A terminal gets colors and headings, and pipes get neither."""
 
 import functools

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "deploy_crashes" tier=systemd seconds=600
 """The manual's recipes for a systemd unit and for haproxy, under a real systemd. The output is a transcript.
 
 RELEASES sets the number of crashing releases. The other variables are those of package_test.py."""

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real deploy_files" tier=ci seconds=900 sanitize
 """What a deployment does to a machine's files, mostly with `install: files` (docs/guides/DEPLOY.md)."""
 
 import grp

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real deploy_fleet" tier=ci seconds=900
 """Health, ports and convergence of deployments (docs/guides/DEPLOY.md)."""
 
 import json

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real deploy_input" tier=ci seconds=600
 """What `keelfs deploy` and `keelfs agent` accept: sources, archives, reports, settings and tokens."""
 
 import hashlib

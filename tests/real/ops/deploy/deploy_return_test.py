@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real deploy_return" tier=ci seconds=900
 """Going back, permissions and warnings of an agent with `install: files` (docs/guides/DEPLOY.md)."""
 
 import os

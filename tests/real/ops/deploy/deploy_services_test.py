@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "deploy_services" tier=systemd seconds=600
 """Good and bad releases for Debian's own services, on four machines under a real systemd. The agents get the flags in
 the table of docs/guides/RECIPES.md, and every result is read from the service. The output is a transcript.
 

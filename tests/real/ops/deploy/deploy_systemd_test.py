@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "deploy_systemd" tier=systemd seconds=600
 """Deployments of Debian's own /etc/nginx to four machines under a real systemd. The output is a transcript.
 
 It takes the same variables as package_test.py. The Debian needs nginx and curl."""

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real deploy" tier=ci seconds=1200 alone release=timing
 """`keelfs deploy` and `keelfs agent`: releases, stages, and each failure in docs/guides/DEPLOY.md."""
 
 import itertools

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real deploy_units" tier=soak seconds=1200 online
 """An agent's check of its service's units under a real systemd, with the stand-in service of share_site.py. The
 machines need what tests/catalogue/README.md says."""
 

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real children" tier=ci seconds=900
 """The signals and the end of the commands that `lock`, `lock --fence` and `register` run."""
 
 import contextlib

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real discovery" tier=ci seconds=900
 """`keelfs register`, `keelfs render` and `keelfs lock --fence`, against keelfs and stock etcd."""
 
 import contextlib

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "dnsmasq" tier=systemd seconds=600
 """The manual's recipe for DNS and DHCP, with the real dnsmasq under systemd. The output is a transcript.
 
 It takes the same variables as package_test.py."""

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real render" tier=ci seconds=600
 """The file of `keelfs render` stays right (docs/guides/DISCOVERY.md)."""
 
 import base64

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "leader_kinds" tier=systemd seconds=900 alone
 """keelfs-leader@.service under a real systemd: kinds of unit, failures, health checks and deployments. The output is
 a transcript.
 

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "leader" tier=systemd seconds=600
 """keelfs-leader@.service under a real systemd: Redis with the floating address of
 docs/guides/LOCKS.md. The output is a transcript.
 

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real lock_command" tier=ci seconds=600
 """`keelfs lock NAME COMMAND` never lets its command run without the lock."""
 
 import contextlib

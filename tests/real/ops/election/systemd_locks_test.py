@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "systemd_locks" tier=systemd seconds=900
 """Jobs under `flock` on members from the packages, under a real systemd, whose unit restricts what keelfs may do to them.
 The output is a transcript.
 

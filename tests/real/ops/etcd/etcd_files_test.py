@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real etcd_files" tier=ci seconds=400
 """Moving data between stock etcd and keelfs: snapshots in both directions, migrated data directories and mirrors. It
 also runs the commands of docs/guides/ETCD.md and compares their output; GUIDE=write updates the page.
 

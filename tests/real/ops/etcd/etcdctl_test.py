@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real etcdctl" tier=ci seconds=300
 """Stock etcdctl against three members: whoever uses etcd today points it at
 keelfs, and what it writes is on every mount.
 

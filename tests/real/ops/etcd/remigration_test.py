@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real remigration" tier=ci seconds=600
 """Stock etcd and keelfs in turn on the same data directories. ETCD_BINS is as in etcd_files_test.py."""
 
 import contextlib

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real runbooks" tier=ci seconds=600
 """The steps of etcd's runbooks on a keelfs member, as docs/guides/ETCD.md lists them."""
 
 import contextlib

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real authors" tier=ci seconds=400
 """docs/guides/AUTHORS.md: every revision records its author."""
 
 import base64

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real budget" tier=ci seconds=1800 disk
 """The history budget (docs/operations/HISTORY.md): history never fills the store.
 
 The demonstration at its full size:

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real erase" tier=ci seconds=400 disk
 """`keelfs erase-history` removes deleted values from every member's data directory."""
 
 import contextlib

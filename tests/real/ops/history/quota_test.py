@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real quota" tier=ci seconds=600 disk
 """Prefix quotas (docs/operations/HISTORY.md), through the commands, the API and both kinds of mount."""
 
 import contextlib

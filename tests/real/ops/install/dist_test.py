@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real dist" tier=soak seconds=7200 online release=archives
 """The archives of ./dev dist, on machines that have nothing else of keelfs.
 
 KEELFS_DIST names a folder with the archives; without it, they are built. KEELFS_DEBIANS names roots that were made as

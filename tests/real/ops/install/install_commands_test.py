@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real install_commands" tier=soak seconds=2200
 """The meson commands of CONTRIBUTING.md and the podman commands of docs/guides/CONTAINERS.md,
 as the pages show them.
 

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real install" tier=ci seconds=1100 disk uninstrumented
 """The Debian packages are built, installed and started as docs/getting-started/INSTALL.md says.
 
 The machines are those of operations_test.py, with a script in place of systemd.

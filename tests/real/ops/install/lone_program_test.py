@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real lone_program" tier=ci seconds=180 sanitize
 """A program without a package installs itself, and starts on a small machine. dist_test.py does so under systemd."""
 
 import json

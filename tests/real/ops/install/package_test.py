@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "package" tier=systemd seconds=600 release=every-debian
 """The Debian packages on machines of their own: installed, made a cluster, upgraded from the
 last release, given certificates, a member replaced, and removed.
 

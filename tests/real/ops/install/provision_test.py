@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "provision" tier=systemd seconds=600
 """The Ansible play and the cloud-init file of examples/provision, from the packages under a real systemd.
 
 It takes the same variables as package_test.py. cloud-init itself is not run, because it would look

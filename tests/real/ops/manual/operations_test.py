@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real operations" tier=ci seconds=2750 disk
 """The transcripts of the manual, command by command, on machines of their own.
 
 "n1$ COMMAND" on a page runs on the machine n1, "all$ COMMAND" on n1, n2 and n3 at once.  A

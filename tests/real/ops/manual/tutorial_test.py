@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real tutorial" tier=ci seconds=2400 online uninstrumented
 """The transcripts of the tutorial, the README and the guide to sharing, under a real systemd and with Debian's nginx
 and Redis. The machines need what tests/catalogue/README.md says. GUIDE=1 prints the transcript."""
 

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real access_log" tier=quick seconds=240 load
 """The access log (docs/operations/SECURITY.md), gaps in the ordinary log, and the writers in `keelfs top`."""
 
 import base64

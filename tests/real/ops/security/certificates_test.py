@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real certificates" tier=ci seconds=330
 """Which certificates are accepted.  Stock etcd gets the same ones, and must
 give the answer that is expected of keelfs."""
 

@@ -1,4 +1,5 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S PYTHONPATH=tests /usr/bin/python3
+# test: "real expiry" tier=ci seconds=200
 """Metrics and warnings for certificates that expire."""
 
 import calendar

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real hostile" tier=ci seconds=180 greedy
 """Clients that mean harm, on the client port of a real node: each gets a proper
 status or a closed connection, memory stays bounded, and somebody else's calls
 go on as if nothing happened (the p99 beside each attack is printed)."""

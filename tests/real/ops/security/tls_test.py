@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real tls" tier=ci seconds=600
 """TLS as etcd's operators use it, with stock etcdctl and generated certificates, including the errors on both sides
 when a certificate is refused."""
 

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real users" tier=quick seconds=300
 """A cluster's users and roles take effect on every member at once, survive restarts, and are checked without delaying
 other requests. The tests use the JSON API, which needs no library."""
 

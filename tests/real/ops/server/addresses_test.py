@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real addresses" tier=ci seconds=1200
 """Wildcard addresses, endpoints without a host, unix sockets for peers, and listed URLs with TLS.
 
 Where stock etcd has the behaviour, the same steps run against it first."""

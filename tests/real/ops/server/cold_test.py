@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real cold" tier=ci seconds=240 disk sanitize
 """The event loop does not wait for values that are not in the page cache."""
 
 import base64

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real event_loop" tier=ci seconds=240 disk
 """The event loop never waits for a disk, a pipe or a name service.
 
 strace follows the loops of a leader, a follower and a remote mount under a workload. Every system call that is not

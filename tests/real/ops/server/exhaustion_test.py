@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real exhaustion" tier=ci seconds=500
 """What runs out is announced, and what is obsolete is removed (docs/operations/MONITORING.md and CLUSTER.md)."""
 
 import glob

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real large_host" tier=ci seconds=120
 """A member on a host with many users or CPUs."""
 
 import contextlib

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real late_network" tier=quick seconds=400
 """A member that starts before the machine has its address or a name server, and the watchdog of `keelfs mount`."""
 
 import contextlib

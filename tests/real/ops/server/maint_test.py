@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real maint" tier=ci seconds=600 disk release=timing
 """Upkeep as an operator does it: etcdctl and `keelfs snapshot` against running
 members.  What etcdctl prints is the interface: its words are compared."""
 

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real reload" tier=ci seconds=400
 """A reload (SIGUSR2) never costs the service, and flags of one start act once."""
 
 import ctypes

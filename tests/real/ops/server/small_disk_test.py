@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real small_disk" tier=ci seconds=500 disk
 """Members on disks that are smaller than their quota."""
 
 import concurrent.futures

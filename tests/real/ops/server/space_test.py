@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real space" tier=ci seconds=500 disk release=timing
 """Disk use over a long life: however much is written, the log stays small, says
 how large it is, and a start takes no longer."""
 
@@ -71,7 +72,7 @@ def however_much_is_written_the_log_stays_small_and_a_start_short(base):
         tap.note("log of %s MiB with %s entries; started again after kill -9 in %s s" % (
             [s >> 20 for s in sizes], kept, ["%.2f" % s for s in starts]))
         # A start replays what no flush has had yet: at most a few memtables.
-        tap.expect_timely(kept[1] <= kept[0] + 400, "entries kept: %r" % kept)
+        tap.expect_unless_busy(kept[1] <= kept[0] + 400, "entries kept: %r" % kept)
         tap.expect_timely(starts[1] < 3 * starts[0] + 2 * tap.SLOW, "seconds to start: %r" % starts)
 
 

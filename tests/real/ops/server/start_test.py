@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real start" tier=quick seconds=180 release=timing
 """Wrong flags, odd data directories, odd mount points: a clear message or it
 just works."""
 

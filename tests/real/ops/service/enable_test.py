@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real enable" tier=ci seconds=2400 online uninstrumented
 """`keelfs enable`, `disable` and `uninstall` under a real systemd, with the stand-in service of share_site.py. The
 machines need what tests/catalogue/README.md says."""
 

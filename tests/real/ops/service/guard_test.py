@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real guard" tier=quick seconds=160 disk
 """`keelfs guard` without systemd. units_test.py tests it with the packaged units."""
 
 import contextlib

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real reboot" tier=soak seconds=3000 online
 """examples/reboot, on machines with systemd. The first run installs a minimal Debian in the build directory."""
 
 import os

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "service_lifecycle" tier=systemd seconds=900
 """Shared and elected services under a real systemd: upgrades, boots, warnings, the change from the static program to
 the packages, and removal. The output is a transcript. It takes the same variables as package_test.py."""
 

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real share_conversion" tier=ci seconds=2400 online uninstrumented
 """A share of 0.11.0 is a bind mount, which the upgrade replaces by local files. It uses the stand-in service of
 share_site.py, and the machines need what tests/catalogue/README.md says."""
 

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "share_failures" tier=systemd seconds=600
 """keelfs-share@.service under a real systemd, when it cannot share its directory. The output is a
 transcript. It takes the same variables as package_test.py."""
 

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real share_files" tier=ci seconds=600
 """What a running share does to the files on both sides, without systemd. A change on the mount stands for another
 machine's. The simulation in tests/cmd/share covers the orders in which changes can meet."""
 

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real share_restarts" tier=soak seconds=1200 online
 """How a share treats its daemons under a real systemd: restarts, and their own writes.
 It needs what share_trial_test.py needs."""
 

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real share_search" tier=ci seconds=2400 online uninstrumented
 """What `keelfs share NAME` finds without flags, under a real systemd. The services and packages are stand-ins with the
 layouts of real ones. The machines need root, and the catalogue's Debian."""
 

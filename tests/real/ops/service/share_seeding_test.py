@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "share_seeding" tier=systemd seconds=600
 """A share copies its local files into the cluster only once, unless it is told to. The output is a transcript. It takes
 the same variables as package_test.py."""
 

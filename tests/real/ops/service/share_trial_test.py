@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real share_trial" tier=ci seconds=2400 online uninstrumented
 """`keelfs share` and its trials under a real systemd, with the stand-in service of share_site.py. The machines need
 what tests/catalogue/README.md says."""
 

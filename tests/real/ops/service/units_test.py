@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "units" tier=systemd seconds=600
 """The packaged units under a real systemd: docs/operations/OUTAGES.md and docs/guides/SERVICES.md. The output is a
 transcript.
 

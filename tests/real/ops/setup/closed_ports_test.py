@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "closed_ports" tier=systemd seconds=600
 """`keelfs join` and `keelfs status` name a closed port, under a real systemd. The output is a transcript.
 
 It takes the same variables as package_test.py."""

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real fleet" tier=ci seconds=600
 """Machines that join and leave without a person, and credentials for jobs (docs/operations/CLUSTER.md)."""
 
 import glob

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real join" tier=ci seconds=500 sanitize
 """Clusters made by `keelfs init` and `keelfs join` (docs/operations/CLUSTER.md)."""
 
 import errno

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real leave" tier=ci seconds=180
 """What `keelfs leave` records, and which machines may start a new cluster. systemd_advice_test.py uses a real systemd."""
 
 import os

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "lived_in" tier=systemd seconds=900
 """The manual's procedures on the cluster of lived_in.py. After each, and after following the printed advice, every feature
 works or `keelfs status` says that it does not. The output is a transcript. It takes the same variables as package_test.py."""
 

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "lived_in_upgrade" tier=systemd seconds=1200
 """Upgrades the cluster of lived_in.py from the previous release and takes it back, as UPGRADE.md says, while every machine
 writes, and asks its shared nginx and HAProxy. The output is a transcript. It takes the same variables as package_test.py."""
 

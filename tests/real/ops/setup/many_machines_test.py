@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real many_machines" tier=ci seconds=2000
 """Data format 8, which admits more than 1 MiB of users, roles and machines."""
 
 import contextlib

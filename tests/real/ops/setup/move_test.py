@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real move" tier=ci seconds=600
 """Machines that change: new addresses, copies, abandoned joins and wrong clocks (docs/operations/CLUSTER.md)."""
 
 import os

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real networks" tier=ci seconds=1200
 """`init`, `join` and `move` behind NAT, with IPv6, with several addresses, and with host names."""
 
 import contextlib

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real pulse" tier=ci seconds=400 release=timing
 """The pulses that replace a mount-only machine's periodic renewals (admin/status/pulse.h)."""
 
 import contextlib

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real recover" tier=ci seconds=600
 """`keelfs recover`, and the members that it removes (docs/operations/TROUBLESHOOTING.md)."""
 
 import json

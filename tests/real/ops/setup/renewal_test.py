@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real renewal" tier=ci seconds=200
 """The periodic renewal request of a mount-only machine."""
 
 import http.client

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "systemd_advice" tier=systemd seconds=600
 """Runs the commands that messages advise, as they are printed, under a real systemd. The output is a transcript. It takes
 the same variables as package_test.py."""
 

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "systemd_move" tier=systemd seconds=600
 """docs/operations/CLUSTER.md, followed from the packages under a real systemd. The output is a transcript.
 
 It takes the same variables as package_test.py."""

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "systemd_recover" tier=systemd seconds=600
 """A lost quorum under a real systemd, as in docs/operations/TROUBLESHOOTING.md. The output is a transcript.
 
 It takes the same variables as package_test.py."""

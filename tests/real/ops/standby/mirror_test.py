@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real mirror" tier=ci seconds=1200
 """`keelfs make-mirror` between two keelfs clusters (docs/operations/STANDBY.md). rsync compares the two mounts."""
 
 import base64

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real status_api" tier=ci seconds=300
 """`keelfs status` on clusters that `keelfs init` did not create (docs/operations/MONITORING.md)."""
 
 import json

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real status_everywhere" tier=ci seconds=300
 """A member shows all machines' services. These machines have no systemd, so the tests write the reporter's file;
 status_services_test.py runs the reporter itself."""
 

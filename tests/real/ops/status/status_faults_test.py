@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real status_faults" tier=ci seconds=1800 release=timing
 """`keelfs status` is OK only on a healthy cluster: each fault, on each kind of cluster (docs/operations/MONITORING.md)."""
 
 import concurrent.futures
@@ -83,7 +84,7 @@ class Cluster:
             m.command = ["sh", "-c", re.search(r"^  \((set -a.*)\)$", done.stdout, re.M)[1]]
             m.start()
             tap.wait_until(lambda m=m: not os.path.exists(m.root + "/etc/keelfs/pki/joining"), 60, "the join", pause=0.1)
-        tap.expect_timely(not re.search("connection from .*closed by", self.n1.log()), "a port check was logged")
+        tap.expect_unless_busy(not re.search("connection from .*closed by", self.n1.log()), "a port check was logged")
 
     def configure(self):
         if self.kind == "tls":
@@ -140,7 +141,7 @@ class Cluster:
     def expect_no_alarm(self, **more):
         """Asks only once. On an overloaded machine, an alarm may be true."""
         exit_status, text = self.status(**more)
-        tap.expect_timely(exit_status == 0, text)
+        tap.expect_unless_busy(exit_status == 0, text)
         self.expect(0, "", **more)
 
     def write(self, count, size):
@@ -221,7 +222,7 @@ def one_way_cut(c):
         line = r"cannot connect to member \w+ \(n3\).*10.77.0.3:2380"
         tap.wait_until(lambda: re.search(line, c.n2.log()), 30, "the line in the log of n2", pause=0.2)
         c.expect(1, "link_blocked")
-        tap.expect_timely(len(re.findall(line, c.n2.log())) == 1, c.n2.log())
+        tap.expect_unless_busy(len(re.findall(line, c.n2.log())) == 1, c.n2.log())
     c.net.heal()
 
 
@@ -402,7 +403,7 @@ def rare_heartbeats(c):
         time.sleep(35)  # until the read behind /health needs no other member
     for _ in range(10):
         exit_status, text = c.status(at=[c.n1.url])
-        tap.expect_timely(exit_status == 0, text)
+        tap.expect_unless_busy(exit_status == 0, text)
     c.expect(0, "n3 is up", at=[c.n1.url])
     c.net.heal()
 

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "status_services" tier=systemd seconds=1200
 """`keelfs status` accounts for this machine's units, under a real systemd. Each fault is followed by the remedy as it
 is printed. The output is a transcript. It takes the same variables as package_test.py."""
 

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real status" tier=ci seconds=600 disk release=timing
 """`keelfs status`, and the causes in .keelfs/health (docs/operations/MONITORING.md)."""
 
 import contextlib

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real status_units" tier=ci seconds=300
 """How `keelfs status` judges what systemd says, with a stand-in for systemctl. status_services_test.py uses a real
 systemd."""
 

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "systemd_status" tier=systemd seconds=600
 """`keelfs status` when all is well, with a dead member and without a quorum, from the packages under a real systemd.
 The output is a transcript.
 

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real ui_agreement" tier=soak seconds=600
 """After random work on a mount, the web page and the commands list the same changes, and undo and restore alike."""
 
 import base64

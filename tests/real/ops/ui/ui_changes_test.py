@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real ui_changes" tier=ci seconds=600
 """The web page's changes and Undo buttons, and what keeps an edit safe."""
 
 import contextlib

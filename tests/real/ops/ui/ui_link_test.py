@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real ui_link" tier=ci seconds=300
 """The one-time link of `keelfs ui`, in Chromium and for other local users."""
 
 import contextlib

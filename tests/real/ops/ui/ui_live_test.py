@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real ui_live" tier=ci seconds=600
 """Each view of the web page follows the cluster or says that it is old, and agrees with the commands."""
 
 import contextlib

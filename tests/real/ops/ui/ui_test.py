@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real ui" tier=ci seconds=600
 """The web page at /ui/, used in Chromium as an administrator uses it."""
 
 import base64

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real ui_views" tier=ci seconds=300
 """`keelfs ui` computes the views of locks and deployments for a server that lacks them."""
 
 import base64

@@ -1,4 +1,5 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real ui_work" tier=ci seconds=600
 """No click on the web page loses or reverses work, its comparisons are right, and it restores what a command restores."""
 
 import contextlib
