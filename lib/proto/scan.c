@@ -219,7 +219,7 @@ enum status proto_scan(const ProtobufCMessageDescriptor *type,
     must(limits->depth_max >= 1);
     must(limits->depth_max <= PROTO_DEPTH_MAX);
     must(limits->size_max <= INT32_MAX); /* as protobuf-c's own lengths */
-    struct level stack[PROTO_DEPTH_MAX];
+    __attribute__((uninitialized)) struct level stack[PROTO_DEPTH_MAX];
     struct scan s = {.limits = limits, .reterr = reterr};
     if (message.size > limits->size_max) {
         return fault_set(reterr, ST_TOO_LARGE,
