@@ -6,12 +6,11 @@ import argparse
 import os
 import sys
 
-from harness import ROOT, tap
+from harness import ROOT, catalogue, tap
+from harness.service_fleet import Settings
+from harness.system_image import DEFAULT, Image
 
-import entry
 import scoreboard
-from fleet import Settings
-from system_image import DEFAULT, Image
 
 
 def parse():
@@ -19,7 +18,7 @@ def parse():
                       for kind, trials in scoreboard.TRIALS.items())
     parser = argparse.ArgumentParser(description=__doc__, epilog=columns + scoreboard.LEGEND,
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("services", nargs="*", metavar="ENTRY", help="default: all of " + " ".join(entry.NAMES))
+    parser.add_argument("services", nargs="*", metavar="ENTRY", help="default: all of " + " ".join(catalogue.NAMES))
     parser.add_argument("--trials", choices=scoreboard.TRIALS, default="share", help="default: %(default)s")
     parser.add_argument("--keelfs", default=os.environ.get("KEELFS", os.path.join(ROOT, "build/cmd/keelfs")), help="the program")
     parser.add_argument("--image", default=DEFAULT, help="keeps the machines' files (default: %(default)s)")
@@ -31,8 +30,8 @@ def parse():
                         help="seconds in which a change must reach the daemons (default: %(default)s)")
     parser.add_argument("--jobs", type=int, default=3, help="services at once (default: %(default)s)")
     options = parser.parse_intermixed_args()
-    for name in set(options.services) - set(entry.NAMES):
-        parser.error("%s is no entry; choose from: %s" % (name, " ".join(entry.NAMES)))
+    for name in set(options.services) - set(catalogue.NAMES):
+        parser.error("%s is no entry; choose from: %s" % (name, " ".join(catalogue.NAMES)))
     if not os.access(options.keelfs, os.X_OK):
         parser.error("%s is no program: build it, or give --keelfs" % options.keelfs)
     if options.jobs < 1:
@@ -42,7 +41,7 @@ def parse():
 
 def main():
     options = parse()
-    services = [entry.read(name) for name in dict.fromkeys(options.services or entry.NAMES)]
+    services = [catalogue.read(name) for name in dict.fromkeys(options.services or catalogue.NAMES)]
     if options.trials in ("deploy", "elect") and not options.services:
         services = [service for service in services if not service.is_only_shared]
     settings = Settings(options.keelfs, Image(options.image), options.share, options.machines, options.equal_ids,

@@ -6,19 +6,18 @@ and deploys and elects them."""
 
 import pathlib
 
-from harness import rig, tap
+from harness import catalogue, rig, tap
+from harness.service_fleet import Settings
+from harness.system_image import Image
 
-import entry
 import scoreboard
-from fleet import Settings
-from system_image import Image
 
 CHOSEN = ["nginx", "postgresql", "redis"]
 PATIENCE = 30
 
 
 def expect_right_cells(kind, base):
-    services = [entry.read(name) for name in CHOSEN]
+    services = [catalogue.read(name) for name in CHOSEN]
     services = [service for service in services if kind in ("share", "later") or not service.is_only_shared]
     if not services:
         raise tap.Skip("this service is only shared")
@@ -60,4 +59,4 @@ def surroundings(options):
 
 
 if __name__ == "__main__":
-    tap.main(__doc__, surroundings, lambda parser: parser.add_argument("--entry", action="append", choices=entry.NAMES))
+    tap.main(__doc__, surroundings, lambda parser: parser.add_argument("--entry", action="append", choices=catalogue.NAMES))

@@ -3,8 +3,8 @@ without --health."""
 
 import shlex
 
-from cells import SILENT, Cell, Trials, new_readers
-from service_machine import ServiceMachine
+from harness import probes
+from harness.cells import SILENT, Cell, Trials, new_readers
 
 CELLS = {
     "units": "`agent add` finds the service's units under the name that a user would type",
@@ -34,7 +34,7 @@ class Deploying(Trials):
     cells = CELLS
 
     def run(self):
-        before = self.fleet.each(ServiceMachine.readers)
+        before = self.fleet.each(probes.readers)
         self.add_agents()
         self.first.must(MAKE_DRAFT)
         self.set("draft", Cell("; ".join(new_readers(self.fleet, before, DRAFT)[:2])))

@@ -3,9 +3,8 @@
 import re
 import time
 
-from harness import tap
-
-from cells import FALSE_ALARM, SILENT, Cell, Trials
+from harness import probes, tap
+from harness.cells import FALSE_ALARM, SILENT, Cell, Trials
 
 CELLS = {
     "enable": "the command elects the service's name or else its daemon's unit, and a refusal stops no daemon",
@@ -87,7 +86,7 @@ class Electing(Trials):
         for self.name in dict.fromkeys(self.first.must("echo $name $daemon").split()):
             if self.enable_on(self.first):
                 break
-            self.set("enable", Cell("" if self.first.number() else "the refusal of %s has stopped the daemon" % self.name))
+            self.set("enable", Cell("" if probes.number(self.first) else "the refusal of %s has stopped the daemon" % self.name))
         else:
             raise tap.Failure("the election is refused")
         for m in self.fleet.machines[1:]:

@@ -1,8 +1,7 @@
 """What happens to a shared service in the months after its setup."""
 
-from harness import tap
-
-from cells import SILENT, Cell, Trials
+from harness import probes, tap
+from harness.cells import SILENT, Cell, Trials
 
 CELLS = {
     "upgrade": "all machines install the service's packages at once, and keep their files and their setting",
@@ -56,8 +55,8 @@ class LaterDays(Trials):
     def survives(self, name, m, command=":", share_of_patience=1):
         """The cell is right if the machine's daemon has the last good setting after the command."""
         self.fleet.log("%s on %s: %s" % (command, m.name, m.attempt(command)))
-        has = self.fleet.within(lambda: m.number() == self.wanted, share_of_patience)
-        self.set(name, Cell() if has else Cell("%s is %s" % (m.name, "stale" if m.number() else "down"),
+        has = self.fleet.within(lambda: probes.number(m) == self.wanted, share_of_patience)
+        self.set(name, Cell() if has else Cell("%s is %s" % (m.name, "stale" if probes.number(m) else "down"),
                                                "" if m.warnings() else SILENT))
 
     def upgrade(self):
@@ -114,7 +113,7 @@ class LaterDays(Trials):
 
     def set_alone(self, name):
         """set() would ask the machines that are off."""
-        has = self.fleet.within(lambda: self.first.number() == self.wanted, 2)
+        has = self.fleet.within(lambda: probes.number(self.first) == self.wanted, 2)
         self.row.cells[name] = Cell("" if has else "the daemon is down or stale")
 
     def unshare_and_purge(self):

@@ -5,7 +5,8 @@ import os
 import signal
 import sys
 
-import cells
+from harness import cells
+
 from deploy_trials import Deploying
 from election_trials import Electing
 from later_trials import LaterDays

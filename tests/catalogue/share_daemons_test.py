@@ -3,11 +3,9 @@
 """Shared daemons with habits of their own: units from generators, files that are read for each client, and settings
 that suit only one machine."""
 
+from harness import probes, scene
+from harness.scene import AWAIT, RESTART, scenario
 from harness.tap import expect_equal
-
-import scene
-from fleet import wires
-from scene import AWAIT, RESTART, scenario
 
 SMTP = "(sleep 1; echo QUIT) | nc -w 3 127.0.0.1 25 | grep ^220"
 HOST_KEY = "ssh-keyscan -T 3 -t ed25519 127.0.0.1 2>/dev/null | grep -o 'ssh-ed25519 .*'"
@@ -43,7 +41,7 @@ def postgresql_creates_and_drops_clusters_on_one_machine(s, n1, n2, n3):
     s.expect_number()
 
     n2.must("pg_dropcluster --stop 15 main")
-    s.holds("the others have the cluster", lambda: all(m.number() == s.wanted for m in (n1, n3)))
+    s.holds("the others have the cluster", lambda: all(probes.number(m) == s.wanted for m in (n1, n3)))
     n3.attempt(RESTART)
     s.expect_number(n1, n3)
 
@@ -98,7 +96,7 @@ def expect_the_others_to_go_back(s, change):
 
 @scenario("redis")
 def redis_survives_another_machines_address(s, *_):
-    expect_the_others_to_go_back(s, "echo 'bind 127.0.0.1 %s' >>$file" % wires.Wires.address(1))
+    expect_the_others_to_go_back(s, "echo 'bind 127.0.0.1 %s' >>$file" % s.first.address)
 
 
 @scenario("unbound")

@@ -4,10 +4,9 @@
 
 import time
 
+from harness import scene
+from harness.scene import AWAIT, CONF, PUBLISH, RESET, RESTART, scenario
 from harness.tap import expect, expect_equal
-
-import scene
-from scene import AWAIT, CONF, PUBLISH, RESET, RESTART, scenario
 
 NEW_PAIR = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=x -keyout /root/key -out /root/cert"
 # The owner may write, and the user 33 may read.

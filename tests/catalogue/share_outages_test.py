@@ -4,12 +4,9 @@
 
 import os
 
-from harness import tap
+from harness import probes, scene, tap
+from harness.scene import AWAIT, CONF, PUBLISH, RESET, RESTART, START_SHARE, STOP_SHARE, scenario
 from harness.tap import expect, expect_equal
-
-import scene
-from fleet import wires
-from scene import AWAIT, CONF, PUBLISH, RESET, RESTART, START_SHARE, STOP_SHARE, scenario
 
 RECORDS = "/var/lib/keelfs-share"
 
@@ -112,7 +109,7 @@ def a_restore_rolls_no_machine_back(s, n1, n2, n3):
     s.spread(n1, f"echo '# since' >{since}; ")
     n1.put("/root/recovery.key", s.fleet.recovery_key + "\n")
     n1.must("keelfs leave --force && keelfs restore /root/backup --recovery-key-file /root/recovery.key --address " +
-            wires.Wires.address(1))
+            s.first.address)
     n1.must("test ! -e /cluster" + since)
     s.expect_warning("share_lost_track", n2, n3)
     s.holds("the newer files stay", lambda: all(s.read(since)))
@@ -132,14 +129,14 @@ def a_full_disk_or_quota_loses_nothing(s, n1, n2, n3):
     s.expect_number(n1, n3)
     s.expect_warning("share_stalled", n2)
     n2.must(RESTART)
-    s.until("the earlier setting on n2", lambda: n2.number() == earlier)
+    s.until("the earlier setting on n2", lambda: probes.number(n2) == earlier)
     n2.must("rm /etc/nginx/filler~")
     s.settle()
 
     n1.must(f"keelfs quota set /etc/ 60KiB; seq -f '# %g' 9000 >{CONF}/large.conf")
     s.expect_warning("share_stalled", n1)
-    activity = n1.activity()
-    s.holds("the daemon is left alone", lambda: n1.activity() == activity and not s.read(CONF + "/large.conf")[1])
+    activity = probes.activity(n1)
+    s.holds("the daemon is left alone", lambda: probes.activity(n1) == activity and not s.read(CONF + "/large.conf")[1])
     s.spread(n1, f"keelfs quota remove /etc/; rm {CONF}/large.conf; ")
 
     n3.must(f"mount -o remount,bind,ro /cluster; echo '# mine' >{CONF}/mine.conf")
@@ -174,7 +171,7 @@ def standbys_and_stopped_machines_follow(s, n1, n2, n3):
     for m in s.all:
         m.must("keelfs enable election nginx")
     expect_one_daemon()
-    standby, other = (m for m in s.all if m.number() is None)
+    standby, other = (m for m in s.all if probes.number(m) is None)
     s.edit(standby)
     expect_one_daemon()
     s.expect_words("$file", "%d;" % s.wanted)

@@ -4,15 +4,13 @@
 
 import dataclasses
 
+from harness import catalogue, scene
+from harness.scene import AWAIT, RESTART, scenario
 from harness.tap import expect, expect_equal
-
-import entry
-import scene
-from scene import AWAIT, RESTART, scenario
 
 DPKG = "dpkg --force-confold "
 CONFFILE = "/etc/nginx/fastcgi_params"
-WITH_TOOLS = dataclasses.replace(entry.read("nginx"), title="nginx-tools", packages="nginx git etckeeper unattended-upgrades")
+WITH_TOOLS = dataclasses.replace(catalogue.read("nginx"), title="nginx-tools", packages="nginx git etckeeper unattended-upgrades")
 # Makes a security update of nginx with a changed conffile, and a repository that has it.
 MAKE_UPDATE = r"""set -e; mkdir /srv/repo; cd /srv/repo
 old=$(dpkg-deb -f /debs/nginx.deb Version)
@@ -31,7 +29,7 @@ UPDATE = DPKG + "-i /srv/repo/*.deb"
 
 
 def with_module(name, module):
-    service = entry.read(name)
+    service = catalogue.read(name)
     return dataclasses.replace(service, title=name + "-module", packages=service.packages + " " + module)
 
 

@@ -3,10 +3,8 @@
 import shlex
 import time
 
-from harness import tap
-
-from cells import SILENT, Cell, Trials, new_readers
-from service_machine import ServiceMachine
+from harness import probes, tap
+from harness.cells import SILENT, Cell, Trials, new_readers
 
 CELLS = {
     "name": "the command shares the service under the name that a user would type",
@@ -65,7 +63,7 @@ class Sharing(Trials):
     def harm_of_typo(self, before):
         """Describes what the first machine's typo has done to the others. One that nothing notices is shared."""
         others = self.fleet.machines[1:]
-        if not self.fleet.within(lambda: all(m.number() for m in others), 1 / 5):
+        if not self.fleet.within(lambda: all(probes.number(m) for m in others), 1 / 5):
             return "another machine's daemon is down"
         has_spread = any(m.must(FINGERPRINT) != before for m in others)
         return "another machine has the typo" * (has_spread and not self.fleet.service.hides_typo)
@@ -82,7 +80,7 @@ class Sharing(Trials):
 
     def share(self):
         fleet = self.fleet
-        before = fleet.each(ServiceMachine.readers)
+        before = fleet.each(probes.readers)
         for m in fleet.machines:
             status, output = m.attempt(fleet.settings.share)
             fleet.log("%s shares, with status %d:\n%s" % (m.name, status, output))
@@ -95,13 +93,13 @@ class Sharing(Trials):
 
     def edit_and_undo(self):
         fleet, original = self.fleet, self.wanted
-        activity, reloads = self.calm(), fleet.each(ServiceMachine.reloads)
+        activity, reloads = self.calm(), fleet.each(probes.reloads)
         has_arrived = self.timed_edit(self.first)
         self.set("name", Cell("" if has_arrived or activity != fleet.activity() else "an edit does not touch the daemon"))
         self.judge("edit", has_arrived)
 
         is_calm = self.stays_calm(self.calm())
-        count = max(m.reloads() - before for m, before in zip(fleet.machines, reloads))
+        count = max(probes.reloads(m) - before for m, before in zip(fleet.machines, reloads))
         self.set("idle", Cell("" if is_calm and count <= 2 else "one edit causes %d reloads or restarts" % count))
         self.repair()
 

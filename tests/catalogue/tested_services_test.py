@@ -5,7 +5,8 @@
 import difflib
 import sys
 
-import entry
+from harness import catalogue
+
 import tested_services
 
 
@@ -15,7 +16,7 @@ def main():
     print("1..2\n%s 1 - the list of known services is current" % ("not ok" if changes else "ok"))
     if changes:
         print(*("# " + line for line in [*changes[2:], "./dev docs regenerates it"]), sep="\n")
-    untested = sorted(set(entry.KNOWN) - set(entry.NAMES))
+    untested = sorted(set(catalogue.KNOWN) - set(catalogue.NAMES))
     print("%s 2 - each row has an entry" % ("not ok" if untested else "ok"), *untested)
     return 1 if changes or untested else 0
 

@@ -14,15 +14,12 @@ import shlex
 import threading
 import time
 
-from harness import machine_writers, release, rig, tap
+from harness import catalogue, machine_disk, machine_writers, release, rig, tap
+from harness.service_fleet import OTHERS_NUMBER, ServiceFleet, Settings
+from harness.system_image import Image
 from harness.tap import expect, expect_equal
 
-import entry
-import machine_disk
-from fleet import OTHERS_NUMBER, Fleet, Settings, wires
-from system_image import Image
-
-SERVICES = dataclasses.replace(entry.read("nginx"), title="several", packages="nginx redis-server haproxy attr")
+SERVICES = dataclasses.replace(catalogue.read("nginx"), title="several", packages="nginx redis-server haproxy attr")
 PATIENCE = 60
 LIMIT = 1500
 AVAILABLE = " --mount-options consistency=available"
@@ -51,26 +48,12 @@ OUTDATED = "for p in /proc/[0-9]*; do [[ $(readlink $p/exe) != *'keelfs (deleted
 options = None
 
 
-def say(m, script):
-    status, output = m.attempt(script)
-    tap.note("%s$ %s\n%s" % (m.name, script, output))
-    expect(status == 0, "%s: '%s' ended with %d" % (m.name, script, status))
-    return output
-
-
 def until(what, look, wanted=True):
     """Waits until look() returns the wanted value."""
     try:
         tap.wait_until(lambda: look() == wanted, PATIENCE, what, pause=0.3)
     except tap.Failure:
         expect_equal(look(), wanted, what)
-
-
-def eventually(m, script):
-    try:
-        tap.wait_until(lambda: m.attempt(script)[0] == 0, PATIENCE, script, pause=0.5)
-    except tap.Failure:
-        say(m, script)
 
 
 def fetch(m, port, path="/"):
@@ -98,30 +81,27 @@ def at_once(*calls):
         return [future.result() for future in [pool.submit(*call) for call in calls]]
 
 
-class Site:
+class ServicesInUse:
     """Three members and a mount-only machine. Backups are restored on a spare machine."""
 
     def __init__(self, stack, base, previous):
         settings = Settings(previous, Image(), machines=5, equal_ids=True)
         settings.image.provide([SERVICES])
         self.began = time.monotonic()
-        fleet = Fleet(stack, SERVICES, settings, lambda text: None)
+        fleet = ServiceFleet(stack, SERVICES, settings, lambda text: None)
         *self.all, self.spare = fleet.machines
         *self.members, self.web = self.n1, self.n2, self.n3, _ = self.all
         self.number, self.words, self.faults = OTHERS_NUMBER, 0, set()
         self.clients = 100
         stack.push(self.explain)
-        current = pathlib.Path(machine_disk.pack_program(rig.keelfs(), base + "/program"))
-        for n, m in enumerate(fleet.machines, 1):
-            m.address = wires.Wires.address(n)
-            m.put("/root/new/keelfs", (current / "keelfs").read_bytes())
-            m.must("chmod +x /root/new/keelfs; mkdir /root/old; ln -s /keelfs /root/old/")
-            for library in current.glob("opt/host/*"):
-                if not pathlib.Path("/proc/%s/root/opt/host" % m.first, library.name).exists():
-                    m.put("/opt/host/" + library.name, library.read_bytes())
+        current = machine_disk.pack_program(rig.keelfs(), base + "/program")
+        for m in fleet:
+            machine_disk.put_program(m, current, "/root/new/keelfs")
+            m.must("mkdir /root/old; ln -s /keelfs /root/old/")
+            m.program = "/root/old/keelfs"
         self.spare.must("systemctl stop nginx redis-server haproxy")
         self.stage("set up by the manual of " + release.PREVIOUS)
-        self.form_cluster()
+        self.set_up(fleet)
         self.furnish(self.n1)
         at_once(*[(self.furnish, m) for m in self.all[1:]])
         self.edit(self.n1)
@@ -139,29 +119,26 @@ class Site:
         for m in self.all if failure else ():
             m.run("keelfs status; journalctl -q -n 120 -o short-precise", any_status=True, say=True)
 
-    def form_cluster(self):
+    def set_up(self, fleet):
         n1 = self.n1
         for m in self.members:
             m.put("/etc/default/keelfs", "KEELFS_BACKUP_INTERVAL=10s\nKEELFS_BACKUP_KEEP=3\n")
-        output = say(n1, "/root/old/keelfs init --address " + n1.address + AVAILABLE)
-        self.spare.put("/root/recovery.key", re.search(r"keelfs-recovery-\S+", output)[0] + "\n")
-        for m, join in zip(self.members[1:], re.findall(r"keelfs join .*", output), strict=True):
-            say(m, "/root/old/%s --address %s%s" % (join, m.address, AVAILABLE))
-        token = re.search(r"keelfs1-\S+", say(n1, "keelfs token create --mount-only"))[0]
-        say(self.web, "/root/old/keelfs join --mount-only %s:2381 %s%s" % (n1.address, token, CACHED))
-        say(n1, "keelfs cert issue team /cluster/team-tls --prefix /team/ && keelfs user add ops:secret && "
-                "keelfs role add ops && keelfs role grant-permission ops read /team/ --prefix && keelfs user grant-role ops ops")
-        say(n1, "echo first >/cluster/diary && cat /cluster/.keelfs/revision >/cluster/first && echo second >/cluster/diary")
+        fleet.form_cluster(3, "--address {address}" + AVAILABLE)
+        self.spare.put("/root/recovery.key", fleet.recovery_key + "\n")
+        self.web.join(n1.invitation(" --mount-only") + CACHED)
+        n1.say("keelfs cert issue team /cluster/team-tls --prefix /team/ && keelfs user add ops:secret && "
+               "keelfs role add ops && keelfs role grant-permission ops read /team/ --prefix && keelfs user grant-role ops ops")
+        n1.say("echo first >/cluster/diary && cat /cluster/.keelfs/revision >/cluster/first && echo second >/cluster/diary")
 
     def furnish(self, m):
         m.put("/etc/keelfs/register/nginx.env", REGISTRATION.format(m.name))
         m.put("/etc/keelfs/render/web.env", RENDERING)
         m.must("ln -s /usr/local/bin/keelfs /usr/bin/")  # for the writers' checks
         m.must("cp -a /etc/haproxy /root/draft; cp /etc/haproxy/haproxy.cfg /root; echo >/var/lib/pool")
-        say(m, "keelfs share nginx --check 'nginx -t' --yes && keelfs share redis --yes")
-        say(m, "keelfs enable election redis-server --health 'redis-cli -e ping'")
-        say(m, "systemctl -q enable --now keelfs-register@nginx keelfs-render@web")
-        say(m, AGENT + " --units haproxy --interval 3s")
+        m.say("keelfs share nginx --check 'nginx -t' --yes && keelfs share redis --yes")
+        m.say("keelfs enable election redis-server --health 'redis-cli -e ping'")
+        m.say("systemctl -q enable --now keelfs-register@nginx keelfs-render@web")
+        m.say(AGENT + " --units haproxy --interval 3s")
         machine_writers.start_writers(m)
 
     def observe(self):
@@ -185,30 +162,30 @@ class Site:
 
     def edit(self, m):
         self.number += 1
-        say(m, "edit %d" % self.number)
+        m.say("edit %d" % self.number)
         self.expect_nginx(self.number)
 
     def share(self, m, other):
         before = fetch(m, 8080)
         self.edit(m)
-        change = say(other, "keelfs changes /cluster/etc/nginx/conf.d --limit 1").split()[0]
-        say(other, "keelfs undo /cluster/etc/nginx %s --yes" % change)
+        change = other.say("keelfs changes /cluster/etc/nginx/conf.d --limit 1").split()[0]
+        other.say("keelfs undo /cluster/etc/nginx %s --yes" % change)
         self.expect_nginx(before)
 
     def typos(self, new, old):
         """A typo on either release stays off the other's daemons, and off the disks of the newer one."""
         for m, other in (new, old), (old, new):
-            say(m, "spoil")
+            m.say("spoil")
             until("the warning on " + m.name, lambda: "share_held_back" in m.warnings())
-            eventually(other, "nginx -t")
-            say(m, "mend")
+            other.eventually("nginx -t")
+            m.say("mend")
             self.edit(m)
             self.expect_no_warning()
 
     def leader(self):
         until("the machines with Redis", lambda: sum(map(has_redis, self.all)), 1)
         m, = filter(has_redis, self.all)
-        eventually(m, "redis-cli -e ping")
+        m.eventually("redis-cli -e ping")
         return m
 
     def redis_clients(self):
@@ -216,12 +193,12 @@ class Site:
 
     def election(self, m, _):
         self.clients += 1
-        say(m, "echo maxclients %d >>/etc/redis/redis.conf" % self.clients)
+        m.say("echo maxclients %d >>/etc/redis/redis.conf" % self.clients)
         until("the setting of Redis", self.redis_clients, [str(self.clients)])
         for each in self.all:
-            eventually(each, "grep -x 'maxclients %d' /etc/redis/redis.conf && %s" % (self.clients, IS_IDLE))
+            each.eventually("grep -x 'maxclients %d' /etc/redis/redis.conf && %s" % (self.clients, IS_IDLE))
         first = self.leader()
-        say(first, "systemctl restart " + ELECTION)
+        first.say("systemctl restart " + ELECTION)
         expect(self.leader() is not first, "Redis stayed on " + first.name)
         listing = "keelfs get --prefix /leaders/redis-server/ --print-value-only"
         until("the candidates", lambda: sorted(m.must(listing).split()), [each.name for each in self.all])
@@ -229,7 +206,7 @@ class Site:
     def deploy(self, m, status=200):
         word = self.word()
         m.must("{ cat /root/haproxy.cfg; echo %s; } >/root/draft/haproxy.cfg" % shlex.quote(FRONTEND % (status, word)))
-        say(m, "! " * (status != 200) + "keelfs deploy haproxy /root/draft --wait 1s")
+        m.say("! " * (status != 200) + "keelfs deploy haproxy /root/draft --wait 1s")
         self.deployed = word if status == 200 else self.deployed
         until("the release of haproxy", lambda: {fetch(m, 8081) for m in self.all}, {self.deployed})
 
@@ -241,9 +218,9 @@ class Site:
     def discovery(self, m, _):
         def listed():
             return {tuple(fetch(m, 8081, "/pool").split()[::2]) for m in self.all}
-        say(m, "systemctl stop keelfs-register@nginx")
+        m.say("systemctl stop keelfs-register@nginx")
         until("the rendered files", listed, {tuple(each.name for each in self.all if each is not m)})
-        say(m, "systemctl start keelfs-register@nginx")
+        m.say("systemctl start keelfs-register@nginx")
         until("the rendered files", listed, {tuple(each.name for each in self.all)})
 
     def users(self, m, other):
@@ -267,8 +244,8 @@ class Site:
         m, word, spare = m if m in self.members else self.n1, self.word(), self.spare
         m.must("echo %s >/cluster/saved" % word)
         revision = m.must("cat /cluster/.keelfs/revision")
-        eventually(m, "cp $(ls /var/backups/keelfs/*Z.snapshot | tail -1) /root/backup && "
-                      "(($(keelfs snapshot status /root/backup | cut -d, -f2) >= %s))" % revision)
+        m.eventually("cp $(ls /var/backups/keelfs/*Z.snapshot | tail -1) /root/backup && "
+                     "(($(keelfs snapshot status /root/backup | cut -d, -f2) >= %s))" % revision)
         spare.put("/root/backup", pathlib.Path("/proc/%s/root/root/backup" % m.first).read_bytes())
         program = "/root/%s/keelfs" % ("old" if is_old(other) else "new")
         spare.must("{0} install && {0} restore /root/backup --recovery-key-file /root/recovery.key --ignore-old-members "
@@ -295,7 +272,7 @@ class Site:
         self.stage(title)
         self.use(*pairs)
         self.expect_no_warning()
-        say(self.n1, "keelfs status")
+        self.n1.say("keelfs status")
         machine_writers.await_writes(self)
         machine_writers.expect_all_writes(self)
         expect_equal(self.faults, set(), "what was observed meanwhile")
@@ -306,30 +283,30 @@ class Site:
         """Returns the units that the command names for a restart, apart from the member or mount."""
         machine_writers.await_writes(self)
         pid = m.must(NGINX_PID)
-        output = say(m, "/root/%s/keelfs install" % which)
+        output = m.say("/root/%s/keelfs install" % which)
         if which == "new":
-            eventually(m, IS_CONVERTED)
-            say(m, "diff -r --no-dereference /cluster/etc/nginx /etc/nginx && test -s /etc/redis/redis.conf")
+            m.eventually(IS_CONVERTED)
+            m.say("diff -r --no-dereference /cluster/etc/nginx /etc/nginx && test -s /etc/redis/redis.conf")
             expect_equal(m.must(NGINX_PID), pid, "the process of nginx after the conversion")
-        say(m, "systemctl restart " + ("keelfs" if m in self.members else "keelfs-mount"))
-        eventually(m, "keelfs status")
+        m.say("systemctl restart " + ("keelfs" if m in self.members else "keelfs-mount"))
+        m.eventually("keelfs status")
         return re.findall(r"systemctl restart (keelfs-\w+@\S+|keelfs-report\S*)", output)
 
     def restart_units(self, m, units):
-        say(m, "systemctl restart " + " ".join(units))
+        m.say("systemctl restart " + " ".join(units))
 
     def expect_programs(self):
         """No process may be left from the other release."""
         for m in self.all:
             until("the outdated processes on " + m.name, lambda: m.must(OUTDATED), "")
-            say(m, "! keelfs install | grep restart")
+            m.say("! keelfs install | grep restart")
         version = self.n1.must("keelfs version").split()[2]
-        eventually(self.n1, "[[ $(keelfs status | grep -cE ' up +%s ') == 4 ]]" % version)
+        self.n1.eventually("[[ $(keelfs status | grep -cE ' up +%s ') == 4 ]]" % version)
 
 
 def upgrade_each_machine_whole(s):
     s.stage("upgrade")
-    say(s.n1, "keelfs snapshot save /var/backups/before-upgrade.db")
+    s.n1.say("keelfs snapshot save /var/backups/before-upgrade.db")
     for m in s.all:
         s.restart_units(m, s.install(m, "new"))
         if m is s.n2:
@@ -352,11 +329,11 @@ def go_back(s):
     s.stage("go back")
     for m in s.all:
         for name in SHARES:
-            say(m, "keelfs share %s --publish" % name)
+            m.say("keelfs share %s --publish" % name)
     for m in s.all:
         s.install(m, "old")
-        say(m, BACK)
-        eventually(m, "findmnt /etc/nginx && findmnt /etc/redis")
+        m.say(BACK)
+        m.eventually("findmnt /etc/nginx && findmnt /etc/redis")
         if m is s.n2:
             s.check("two members are old", (s.web, s.n1))
     s.expect_programs()
@@ -365,16 +342,16 @@ def go_back(s):
 def use_new_commands(s):
     s.stage("the new commands")
     for m in s.all:
-        say(m, "keelfs share nginx --directory %s --yes" % SECOND_PATH)
-    say(s.n2, "echo '# shared' >>%s && keelfs share nginx --publish" % SECOND_PATH)
+        m.say("keelfs share nginx --directory %s --yes" % SECOND_PATH)
+    s.n2.say("echo '# shared' >>%s && keelfs share nginx --publish" % SECOND_PATH)
     for m in s.all:
-        eventually(m, "grep -x '# shared' " + SECOND_PATH)
-    eventually(s.n3, "keelfs status --everywhere")
+        m.eventually("grep -x '# shared' " + SECOND_PATH)
+    s.n3.eventually("keelfs status --everywhere")
 
 
 def drop_second_path(s):
     for m in s.all:
-        say(m, "keelfs share --stop nginx --directory " + SECOND_PATH)
+        m.say("keelfs share --stop nginx --directory " + SECOND_PATH)
 
 
 def reboot(s):
@@ -384,7 +361,7 @@ def reboot(s):
         m.must("systemctl stop " + machine_writers.WRITERS)
         m.shut_down()
         m.boot()
-        eventually(m, "systemctl is-system-running")
+        m.eventually("systemctl is-system-running")
     s.use((s.n3, s.web))
     s.expect_no_warning()
     machine_writers.expect_all_writes(s)
@@ -393,7 +370,7 @@ def reboot(s):
 @tap.test(limit=LIMIT, soak="boots machines")
 def real_services_survive_upgrades_and_going_back(base):
     with contextlib.ExitStack() as stack:
-        s = Site(stack, base, options.previous or release.build())
+        s = ServicesInUse(stack, base, options.previous or release.build())
         s.check("the previous release", (s.web, s.n2))
         upgrade_each_machine_whole(s)
         s.check("upgraded", (s.n3, s.web))

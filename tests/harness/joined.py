@@ -138,3 +138,8 @@ def machines(*names):
     base = rig.directory()
     os.chmod(base, 0o755)
     return [Machine(base, name) for name in names]
+
+
+def form(first, *others):
+    for member, token in zip(others, first.init("--tokens", str(len(others)))):
+        member.join(first, token)

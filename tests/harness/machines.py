@@ -1,10 +1,12 @@
 """Simulated machines made of namespaces. Each has systemd, its own Debian (an overlay on shared folders) and an
 address on the test network, and can reach nothing else."""
 
-import fcntl
+import json
 import os
+import pathlib
+import re
 import secrets
-import shutil
+import shlex
 import signal
 import subprocess
 import time
@@ -41,6 +43,8 @@ exec env -i container=keelfs PATH=/usr/sbin:/usr/bin:/sbin:/bin \
 
 # As Debian's installer writes it.
 HOSTS = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n"
+KEELFS = "/usr/local/bin/keelfs"  # where `keelfs install` puts the program
+COMMAND_SECONDS = 90
 
 
 def cgroups():
@@ -53,43 +57,31 @@ def cgroups():
     raise tap.Skip("there is no cgroup2 here")
 
 
-def debian(root, release, packages):
-    """Returns `root`, after installing a minimal Debian there unless an earlier or concurrent test has done so."""
-    with open(root + ".lock", "w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        if not os.path.exists(root):
-            rig.need_program("debootstrap")
-            shutil.rmtree(root + ".new", ignore_errors=True)
-            subprocess.run(["debootstrap", "--variant=minbase", "--include=" + packages, release, root + ".new"],
-                           check=True, stdout=subprocess.DEVNULL)
-            os.rename(root + ".new", root)
-    return root
-
-
-def copy_disk(machine, to):
-    """Copies the files of a machine that is shut down."""
-    subprocess.run(["cp", "-a", os.path.join(machine.place, "upper"), to], check=True)
-    return to
-
-
 class Machine:
-    """`lower` lists folders with a Debian, separated by ':'. `wrap` makes a command run in the test network.
-    `disk` is a result of copy_disk(). With `hosts=None`, the machine keeps its /etc/hosts."""
+    """A Fleet makes these. `lower` lists folders with a Debian, separated by ':'. `wrap` makes a command run in the
+    machine's network. `disk` is a folder with further files, such as a result of copy_disk()."""
 
-    def __init__(self, base, lower, name, wrap, disk=None, hosts=HOSTS):
-        self.name, self.lower, self.wrap = name, lower, wrap
+    program = "keelfs"  # the command that sets the machine up
+    prelude = ""  # shell text that comes before each script
+    usual_warnings = frozenset()  # the codes that warnings() leaves out
+
+    def __init__(self, base, name, address, wrap, lower, disk=None, hosts=HOSTS):
+        self.name, self.address, self.wrap, self.lower = name, address, wrap, lower
         self.place = os.path.join(base, name)
         for part in ("upper", "work", "root"):
             os.makedirs(os.path.join(self.place, part))
         if disk is not None:
             os.rename(disk, os.path.join(self.place, "upper"))
+        pathlib.Path(self.place, "upper/etc").mkdir(exist_ok=True)
+        pathlib.Path(self.place, "upper/etc/hosts").write_text(hosts)
         self.group = os.path.join(cgroups(), "keelfs-%s-%s" % (secrets.token_hex(4), name))
         self.boot()
-        if hosts is not None:
-            self.put("/etc/hosts", hosts)
+
+    # --- power ---
 
     def boot(self):
         """Returns before the enabled services have started."""
+        tap.note("(%s boots)" % self.name)
         os.makedirs(self.group)
         enter = 'echo $$ >"$0/cgroup.procs" && exec "$@"'
         with open(os.path.join(self.place, "console"), "w") as console:
@@ -107,43 +99,19 @@ class Machine:
 
     def shut_down(self):
         """Stops the services in order, as `poweroff` does. close() cuts the power instead."""
+        tap.note("(%s shuts down)" % self.name)
         os.kill(int(self.first), signal.SIGRTMIN + 4)
         tap.expect(tap.ended(self.process, 30) is not None, "%s did not shut down" % self.name)
         self.close()
 
-    def _first(self):
-        """Returns the host's PID of the machine's process 1, once that is systemd."""
-        tap.expect(self.process.poll() is None, "%s did not start: %s" % (self.name, self.console()))
-        with open("/proc/%d/task/%d/children" % (self.process.pid, self.process.pid)) as f:
-            children = f.read().split()
-        if not children:
-            return None
-        with open("/proc/%s/comm" % children[0]) as f:
-            return children[0] if f.read().strip() == "systemd" else None
+    def reboot(self):
+        self.shut_down()
+        self.boot()
 
-    def console(self):
-        with open(os.path.join(self.place, "console"), errors="replace") as f:
-            return f.read()[-2000:]
-
-    def run(self, script, any_status=False, say=False):
-        """Runs a shell script on the machine, and returns its output."""
-        done = subprocess.run(
-            ["nsenter", "--target", self.first, "--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup", "--root",
-             "--wd", "env", "-i", "HOME=/root", "LC_ALL=C.UTF-8", "DEBIAN_FRONTEND=noninteractive",
-             "PATH=/usr/sbin:/usr/bin:/sbin:/bin", "bash", "-c", script],
-            stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace")
-        if say:
-            tap.note("%s$ %s\n%s" % (self.name, script, done.stdout))
-        tap.expect(any_status or done.returncode == 0,
-                   "%s: '%s' ended with %d: %s" % (self.name, script, done.returncode, done.stdout))
-        return done.stdout
-
-    def put(self, path, text):
-        """Writes a file on the machine."""
-        inside = "/proc/%s/root%s" % (self.first, path)
-        os.makedirs(os.path.dirname(inside), exist_ok=True)
-        with open(inside, "wb") as f:
-            f.write(text if isinstance(text, bytes) else text.encode())
+    def power_cycle(self):
+        """Cuts the power, unless the machine has shut itself down, and boots."""
+        self.close()
+        self.boot()
 
     def close(self):
         self.process.kill()
@@ -156,3 +124,146 @@ class Machine:
                     break
                 except OSError:  # its last processes are still exiting
                     time.sleep(0.05)
+
+    def is_on(self):
+        return self.process.poll() is None
+
+    def await_boot(self):
+        """Waits until all enabled units have started, and expects that none has failed."""
+        tap.expect_equal(self.eventually("systemctl is-system-running | grep -E 'running|degraded'"), "running\n", self.name)
+
+    def _first(self):
+        """Returns the host's PID of the machine's process 1, once that is systemd."""
+        tap.expect(self.is_on(), "%s did not start: %s" % (self.name, self.console()))
+        with open("/proc/%d/task/%d/children" % (self.process.pid, self.process.pid)) as f:
+            children = f.read().split()
+        if not children:
+            return None
+        with open("/proc/%s/comm" % children[0]) as f:
+            return children[0] if f.read().strip() == "systemd" else None
+
+    def console(self):
+        with open(os.path.join(self.place, "console"), errors="replace") as f:
+            return f.read()[-2000:]
+
+    # --- shell scripts ---
+
+    def enter(self):
+        """Returns the words that make the command after them run on the machine."""
+        return ["nsenter", "--target", self.first, "--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup", "--root", "--wd"]
+
+    def _execute(self, script, seconds=None):
+        limit = ["timeout", "-k", "1", "%d" % (seconds * tap.SLOW)] if seconds else []
+        done = subprocess.run(
+            [*self.enter(), "env", "-i", "HOME=/root", "LC_ALL=C.UTF-8", "DEBIAN_FRONTEND=noninteractive",
+             "PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", *limit, "bash", "-c", self.prelude + script],
+            stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace")
+        return done.returncode, done.stdout
+
+    def _note(self, script, output):
+        tap.note("%s$ %s\n%s" % (self.name, script, output))
+
+    def _expect_success(self, script, status, output):
+        tap.expect(status == 0, "%s: '%s' ended with %d: %s" % (self.name, script, status, output[-2000:]))
+
+    def run(self, script, any_status=False, say=False):
+        """Returns the script's output and errors."""
+        status, output = self._execute(script)
+        if say:
+            self._note(script, output)
+        if not any_status:
+            self._expect_success(script, status, output)
+        return output
+
+    def say(self, script, wanted=""):
+        """Runs a step of the transcript, which must succeed and print that text."""
+        output = self.run(script, say=True)
+        tap.expect(wanted in output, "%s: '%s' did not print '%s'" % (self.name, script, wanted))
+        return output
+
+    def attempt(self, script, seconds=COMMAND_SECONDS):
+        """Ends the script if it hangs. Returns the exit status, and the output without the space around it."""
+        status, output = self._execute(script, seconds)
+        return status, output.strip()
+
+    def must(self, script):
+        """Returns the output of an attempt that must succeed."""
+        status, output = self.attempt(script)
+        self._expect_success(script, status, output)
+        return output
+
+    def refuses(self, script, pattern):
+        status, output = self.attempt(script)
+        tap.expect(status != 0 and re.search(pattern, output, re.S), "'%s' ended with %d: %s" % (script, status, output))
+
+    def eventually(self, script, limit=60):
+        """Repeats a step of the transcript until it succeeds, and returns its last output."""
+        output = ""
+
+        def succeeds():
+            nonlocal output
+            status, output = self._execute(script, max(limit, COMMAND_SECONDS))
+            return status == 0
+
+        try:
+            tap.wait_until(succeeds, limit, "'%s' on %s" % (script, self.name), pause=0.5)
+        finally:
+            self._note(script, output)
+        return output
+
+    def confirm(self, command):
+        """Runs a command on a terminal, and answers its questions with yes."""
+        self.say("while sleep 1; do echo y; done | script -qec %s /dev/null" % shlex.quote(command))
+
+    def main_pid(self, unit="keelfs"):
+        return self.must("systemctl show -P MainPID " + unit)
+
+    # --- files ---
+
+    def path(self, inside):
+        """Returns the path by which the test reaches a file of the running machine."""
+        return pathlib.Path("/proc/%s/root%s" % (self.first, inside))
+
+    def put(self, path, text):
+        """Writes a file on the machine."""
+        self.path(path).parent.mkdir(parents=True, exist_ok=True)
+        self.path(path).write_bytes(text if isinstance(text, bytes) else text.encode())
+
+    def copy_disk(self):
+        """Returns a copy of the files of a machine that is shut down."""
+        subprocess.run(["cp", "-a", os.path.join(self.place, "upper"), self.place + "-disk"], check=True)
+        return self.place + "-disk"
+
+    # --- keelfs ---
+
+    def put_packages(self, paths):
+        for path in paths:
+            self.put("/tmp/new/" + os.path.basename(path), pathlib.Path(path).read_bytes())
+
+    def install_packages(self, paths):
+        """`paths` are those of keelfs and keelfs-server. A machine whose name begins with "web" gets only the first."""
+        self.put_packages(paths[:1] if self.name.startswith("web") else paths)
+        return self.say("dpkg -i /tmp/new/*.deb && rm -r /tmp/new")
+
+    def install_program(self, program=None):
+        """Installs the program without its package. The first installation stops the image's nginx, but an upgrade does not."""
+        self.run("test -e /root/keelfs || systemctl -q disable --now nginx")
+        self.put("/root/keelfs", pathlib.Path(program or rig.keelfs()).read_bytes())
+        return self.say("chmod +x /root/keelfs && /root/keelfs install")
+
+    def invitation(self, flags=""):
+        """Returns the join command for a new token."""
+        output = self.say("keelfs token create" + flags)
+        return re.search(r"keelfs join .*", output)[0].replace("TOKEN", re.search(r"keelfs1-\S+", output)[0])
+
+    def join(self, command):
+        """Runs a join command that another machine has printed."""
+        return self.say(self.program + command.removeprefix("keelfs"), "enabled and running")
+
+    def warnings(self):
+        """Returns the text for each code of a problem in `keelfs status` that is more than a note."""
+        status, output = self.attempt("keelfs status -w json 2>/dev/null")
+        if not output.startswith("{"):
+            return {"no_status": "keelfs status ended with %d" % status}
+        return {p["code"]: p["text"] for p in json.loads(output)["problems"]
+                if p["severity"] != "note" and p["code"] not in self.usual_warnings}

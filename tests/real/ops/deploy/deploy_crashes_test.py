@@ -2,7 +2,7 @@
 # test: "deploy_crashes" tier=systemd seconds=600
 """The manual's recipes for a systemd unit and for haproxy, under a real systemd. The output is a transcript.
 
-RELEASES sets the number of crashing releases. The other variables are those of package_test.py."""
+RELEASES sets the number of crashing releases. The other variable is that of harness/packages.py."""
 
 import os
 import pathlib
@@ -10,16 +10,11 @@ import re
 import textwrap
 import time
 
-from harness import rig, tap
+from harness import ROOT, packages, rig, tap
+from harness.agent_recipes import add_agents
+from harness.fleet import Fleet
+from harness.machines import KEELFS
 from harness.tap import expect_equal, test
-import package_test
-from deploy_services_test import add_agents
-from leader_test import KEELFS, install
-from package_test import TOP
-from systemd_test import eventually, main_pid, say
-from units_test import make_machines
-
-tap.TESTS.clear()  # those of the imported files
 
 NEEDS = ("ip", "nsenter", "unshare")
 UNIT = "[Service]\nRestart=always\nExecStart=sh /etc/systemd/system/app.sh\n"
@@ -28,9 +23,9 @@ APP = "listen app\n mode http\n bind :8080\n http-request return status 200 cont
 
 def machine_with_app(base):
     rig.need_root("to boot a machine")
-    m, = make_machines(base, "n1")
-    install(m)
-    say(m, "%s init --tokens 0 >/dev/null && ln -s %s /usr/sbin/" % (KEELFS, KEELFS))
+    m, = Fleet(packages.system(base), "n1")
+    m.install_program()
+    m.say("%s init --tokens 0 >/dev/null && ln -s %s /usr/sbin/" % (KEELFS, KEELFS))
     m.put("/etc/app.cfg", APP)
     m.put("/root/good/app.sh", "exec haproxy -q -f /etc/app.cfg\n")
     for release in ("good", "bad"):
@@ -42,40 +37,40 @@ def machine_with_app(base):
 def the_service_answers_after_each_crashing_release(base):
     m = machine_with_app(base)
     add_agents([m], "app", "a systemd unit")
-    say(m, "keelfs deploy app /root/good --wait 1s")
+    m.say("keelfs deploy app /root/good --wait 1s")
     count = int(os.environ.get("RELEASES", 20))
     for n in range(count):
         if n == count // 2:
             tap.note("From here on, the reload meets systemd's start limit.")
-            say(m, "sed -i -e 's/^reload:.*/reload: systemctl restart app/' -e '$a grace: 3s' "
-                   "/etc/keelfs/agent/app.yaml && systemctl restart keelfs-agent@app")
+            m.say("sed -i -e 's/^reload:.*/reload: systemctl restart app/' -e '$a grace: 3s' "
+                  "/etc/keelfs/agent/app.yaml && systemctl restart keelfs-agent@app")
         m.put("/root/bad/app.sh", "sleep %s; exit %d\n" % ((3, 1, 0, 0.3)[n % 4], n + 1))
-        say(m, "! keelfs deploy app /root/bad", "stopped; all machines")
+        m.say("! keelfs deploy app /root/bad", "stopped; all machines")
         began = time.monotonic()
-        eventually(m, "curl -fs localhost:8080 | grep -x good")
+        m.eventually("curl -fs localhost:8080 | grep -x good")
         tap.note("release %d: the service answered after %.1f s" % (n + 1, time.monotonic() - began))
-    say(m, "systemctl reset-failed app; systemctl stop app && keelfs deploy app /root/good --wait 1s", "deployed")
-    eventually(m, "curl -fs localhost:8080 | grep -x good")
+    m.say("systemctl reset-failed app; systemctl stop app && keelfs deploy app /root/good --wait 1s", "deployed")
+    m.eventually("curl -fs localhost:8080 | grep -x good")
 
 
 @test(limit=600, needs=NEEDS, soak="boots a machine")
 def the_recipe_for_haproxy_works_as_written(base):
     m = machine_with_app(base)
-    page = pathlib.Path(TOP, "docs/guides/DISCOVERY.md").read_text().split("### haproxy")[1]
+    page = pathlib.Path(ROOT, "docs/guides/DISCOVERY.md").read_text().split("### haproxy")[1]
     steps = textwrap.dedent(re.search(r"(?:^    .*\n)+", page, re.M)[0])
-    script = pathlib.Path(TOP, "examples/haproxy/web.sh").read_text()
-    say(m, "systemctl -q enable --now haproxy")  # as its package does
-    say(m, "systemd-run -q sh /root/good/app.sh; echo '%s' >>/etc/default/haproxy" %
-        re.search(r"`(EXTRAOPTS.*?)`", page)[1])
+    script = pathlib.Path(ROOT, "examples/haproxy/web.sh").read_text()
+    m.say("systemctl -q enable --now haproxy")  # as its package does
+    m.say("systemd-run -q sh /root/good/app.sh; echo '%s' >>/etc/default/haproxy" %
+          re.search(r"`(EXTRAOPTS.*?)`", page)[1])
     m.put("/etc/haproxy/web.sh", script)
-    say(m, "set -e; PATH=/usr/local/bin:$PATH; chmod +x /etc/haproxy/web.sh\n" + steps)
-    eventually(m, "systemctl status keelfs-render@web | grep 'Status.*0 usable keys'")
-    pid = main_pid(m, "keelfs-render@web")
-    say(m, "kill -HUP %s && keelfs put /services/web/typo 127.0.0.1:80800 && keelfs put /services/web/a 127.0.0.1:8080" % pid)
-    eventually(m, "curl -fs localhost | grep -x good")
-    eventually(m, "systemctl status keelfs-render@web | grep 'Status.*Working'")
-    expect_equal(main_pid(m, "keelfs-render@web"), pid)
+    m.say("set -e; PATH=/usr/local/bin:$PATH; chmod +x /etc/haproxy/web.sh\n" + steps)
+    m.eventually("systemctl status keelfs-render@web | grep 'Status.*0 usable keys'")
+    pid = m.main_pid("keelfs-render@web")
+    m.say("kill -HUP %s && keelfs put /services/web/typo 127.0.0.1:80800 && keelfs put /services/web/a 127.0.0.1:8080" % pid)
+    m.eventually("curl -fs localhost | grep -x good")
+    m.eventually("systemctl status keelfs-render@web | grep 'Status.*Working'")
+    expect_equal(m.main_pid("keelfs-render@web"), pid)
 
 
 if __name__ == "__main__":
-    package_test.main(__doc__)
+    packages.main(__doc__)

@@ -3,19 +3,17 @@
 """Good and bad releases for Debian's own services, on four machines under a real systemd. The agents get the flags in
 the table of docs/guides/RECIPES.md, and every result is read from the service. The output is a transcript.
 
-It takes the same variables as package_test.py."""
+It takes the variable of harness/packages.py."""
 
 import pathlib
 import re
 
-from harness import release, tap
+from harness import packages, tap
+from harness.agent_recipes import add_agents
+from harness.fleet import Fleet
+from harness.packages import NEEDS, current_packages, released
 from harness.tap import expect, expect_equal, test
-import package_test
-import units_test
-from package_test import PACKAGES, TOP, wires
-from systemd_test import boot, booted, eventually, invitation, say
-
-tap.TESTS.clear()  # those of the imported files
+from torture.wires import Wires
 
 SERVICES = ("sshd", "nftables", "bind", "sudo", "haproxy", "postfix", "units", "nginx")
 
@@ -55,22 +53,13 @@ Restart=always
 """
 
 
-def add_agents(ms, name, row):
-    page = pathlib.Path(TOP, "docs/guides/RECIPES.md").read_text()
-    flags = re.search(r"^\| %s \| `([^`]*)`" % row, page, re.M)[1].replace(r"\|", "|")
-    if not ms[0].run("cat /etc/debian_version").startswith("12."):
-        flags = flags.replace("postfix@-", "postfix")
-    for m in ms:
-        say(m, "keelfs agent add %s --install files %s" % (name, flags), "enabled and running")
-
-
 def deploy(m, name, flags="", wanted=""):
-    expect("to 4 machines" in say(m, "keelfs deploy {0} /root/{0} --wait 1s {1}".format(name, flags), wanted), name)
+    expect("to 4 machines" in m.say("keelfs deploy {0} /root/{0} --wait 1s {1}".format(name, flags), wanted), name)
 
 
 def refuse(m, name, reason, flags="", end="stopped; all machines run"):
     """The release reaches at most one machine."""
-    output = say(m, "! keelfs deploy {0} /root/{0} --wait 1s {1}".format(name, flags), reason)
+    output = m.say("! keelfs deploy {0} /root/{0} --wait 1s {1}".format(name, flags), reason)
     expect(end in output and output.count("running on") <= 1, "the deployment went too far")
     return output
 
@@ -80,23 +69,22 @@ def fails_check(m, name, reason):
 
 
 def all_say(ms, script, wanted=""):
-    return [say(m, script, wanted) for m in ms]
+    return [m.say(script, wanted) for m in ms]
 
 
 def from_outside(ms, script, wanted=""):
     """Runs the script against each machine's address, on another machine."""
-    return [say(ms[n % len(ms)], script.replace("ADDRESS", wires.Wires.address(n)), wanted)
+    return [ms[n % len(ms)].say(script.replace("ADDRESS", Wires.address(n)), wanted)
             for n in range(1, len(ms) + 1)]
 
 
-def set_up(ms, packages):
+def set_up(ms):
     n1, n2, n3, web = ms
     for m in ms:
-        units_test.install(m, packages)
-        say(m, "echo 127.0.1.1 $HOSTNAME >>/etc/hosts && echo nameserver 127.0.0.1 >/etc/resolv.conf")
-    for m, join in zip((n2, n3), re.findall(r"keelfs join .*", say(n1, "keelfs init"))):
-        say(m, join, "enabled and running")
-    say(web, invitation(n1, "".join(" --agent " + name for name in SERVICES)), "enabled and running")
+        m.install_packages(current_packages())
+        m.say("echo 127.0.1.1 $HOSTNAME >>/etc/hosts && echo nameserver 127.0.0.1 >/etc/resolv.conf")
+    ms.form_cluster(3)
+    web.say(n1.invitation("".join(" --agent " + name for name in SERVICES)), "enabled and running")
 
 
 def sshd(ms):
@@ -111,7 +99,7 @@ def sshd(ms):
 
     def write(line):
         n1.put("/root/sshd/sshd_config.d/site.conf", line + "\n")
-    say(n1, "cp -a /etc/ssh/ /root/sshd")
+    n1.say("cp -a /etc/ssh/ /root/sshd")
     write("VersionAddendum good")
     deploy(n1, "sshd", wanted="does not install ssh_host_ed25519_key")
     serves("good")
@@ -122,7 +110,7 @@ def sshd(ms):
     write("ListenAddress 10.77.0.99")  # sshd exits, during the reload or after it
     expect(re.search("(reload|health) failed", refuse(n1, "sshd", "failed")), "the reason")
     serves("good")
-    say(n2, "systemctl stop ssh")
+    n2.say("systemctl stop ssh")
     write("VersionAddendum fixed")
     deploy(n1, "sshd", wanted="n2: is already unhealthy")
     serves("fixed")
@@ -150,12 +138,12 @@ def nftables(ms):
 
     tap.note("(web loses power during a trial; nftables starts before the agent)")
     n1.put("/root/nftables", FIREWALL % "22, 4242")
-    say(n1, "systemd-run -q -u trial keelfs deploy nftables /root/nftables --first web --wait 10m")
-    eventually(web, "nft list ruleset | grep 4242")
+    n1.say("systemd-run -q -u trial keelfs deploy nftables /root/nftables --first web --wait 10m")
+    web.eventually("nft list ruleset | grep 4242")
     web.close()
-    boot(web)
-    booted(web)
-    eventually(n1, "journalctl -o cat -u trial | grep 'stopped; all machines run'")
+    web.boot()
+    web.await_boot()
+    n1.eventually("journalctl -o cat -u trial | grep 'stopped; all machines run'")
     expect_equal(all_say(ms, "nft list ruleset"), rules, "the rules")
 
 
@@ -166,7 +154,7 @@ def bind(ms):
                                               "dnssec-validation no; };\n")
     all_say(ms, "rndc-confgen -a -u bind && systemctl -q enable --now named")
     add_agents(ms, "bind", "BIND")
-    say(n1, "cp -a /etc/bind/ /root/bind")
+    n1.say("cp -a /etc/bind/ /root/bind")
     n1.put("/root/bind/named.conf.local", 'zone "example.com" { type primary; file "/etc/bind/zones/example"; };\n')
     n1.put("/root/bind/zones/example", ZONE % (1, "www A 10.77.0.11"))
     deploy(n1, "bind", wanted="is already unhealthy")
@@ -184,12 +172,12 @@ def bind(ms):
 def sudo(ms):
     n1, n2 = ms[:2]
     all_say(ms, "useradd admin && useradd ops && useradd local")
-    say(n2, "echo 'local ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/local && chmod 440 /etc/sudoers.d/local")
+    n2.say("echo 'local ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/local && chmod 440 /etc/sudoers.d/local")
     add_agents(ms, "sudo", "sudo")
 
     def write(text):
         n1.put("/root/sudo/site", text + "\n")
-        say(n1, "chmod 440 /root/sudo/site && chown -R ops: /root/sudo")  # as in someone's checkout
+        n1.say("chmod 440 /root/sudo/site && chown -R ops: /root/sudo")  # as in someone's checkout
     write("admin ALL=(ALL) NOPASSWD: ALL")
     deploy(n1, "sudo")
     write("admin ALL=(ALL NOPASSWD: ALL")
@@ -197,7 +185,7 @@ def sudo(ms):
     write("ops ALL=(ALL) NOPASSWD: ALL")
     refuse(n1, "sudo", "health failed")
     all_say(ms, "runuser -u admin -- sudo -n id -u && ! runuser -u ops -- sudo -n true", "0\n")
-    say(n2, "runuser -u local -- sudo -n id -u", "0\n")
+    n2.say("runuser -u local -- sudo -n id -u", "0\n")
 
 
 def haproxy(ms):
@@ -220,12 +208,12 @@ def postfix(ms):
     n1 = ms[0]
     all_say(ms, "postconf -e myhostname=localhost && systemctl -q enable --now postfix")
     add_agents(ms, "postfix", "Postfix")
-    say(n1, "cp -a /etc/postfix/ /root/postfix && postconf -c /root/postfix -e 'smtpd_banner=localhost good'")
+    n1.say("cp -a /etc/postfix/ /root/postfix && postconf -c /root/postfix -e 'smtpd_banner=localhost good'")
     deploy(n1, "postfix")
     all_say(ms, "head -n 1 </dev/tcp/127.0.0.1/25", "good")
-    say(n1, "cp /root/postfix/main.cf /root && echo nonsense >>/root/postfix/main.cf")
+    n1.say("cp /root/postfix/main.cf /root && echo nonsense >>/root/postfix/main.cf")
     fails_check(n1, "postfix", "missing '='")
-    say(n1, "cp /root/main.cf /root/postfix && postconf -c /root/postfix -e smtpd_timeout=nonsense")
+    n1.say("cp /root/main.cf /root/postfix && postconf -c /root/postfix -e smtpd_timeout=nonsense")
     refuse(n1, "postfix", "health")
     all_say(ms, "head -n 1 </dev/tcp/127.0.0.1/25", "good")
 
@@ -244,17 +232,17 @@ def units(ms):
 
 def agents_of_two_versions_and_both_modes(ms):
     n1, n2, n3, web = ms
-    old = release.build(cache=PACKAGES + "/released")
+    old = released()
     flags = ("nginx --directory /etc/nginx --check 'nginx -t' --reload 'systemctl reload-or-restart nginx' "
              "--health 'curl -fsS -o /dev/null localhost:81'")
     for m in (n3, web):
         m.put("/root/keelfs-previous", pathlib.Path(old).read_bytes())
         m.put("/run/systemd/system/keelfs-agent@nginx.service.d/old.conf",
               "[Service]\nExecStart=\nExecStart=/root/keelfs-previous agent run %i\n")
-        say(m, "chmod +x /root/keelfs-previous && systemctl daemon-reload && /root/keelfs-previous agent add " + flags)
-    say(n1, "keelfs agent add %s --install files" % flags)
-    say(n2, "keelfs agent add " + flags, "is recommended")
-    say(n1, "cp -a /etc/nginx/ /root/nginx")
+        m.say("chmod +x /root/keelfs-previous && systemctl daemon-reload && /root/keelfs-previous agent add " + flags)
+    n1.say("keelfs agent add %s --install files" % flags)
+    n2.say("keelfs agent add " + flags, "is recommended")
+    n1.say("cp -a /etc/nginx/ /root/nginx")
 
     def write(m, status, text):
         m.put("/root/nginx/conf.d/page.conf", 'server { listen 81; return %d "%s"; }\n' % (status, text))
@@ -263,38 +251,37 @@ def agents_of_two_versions_and_both_modes(ms):
     write(n1, 503, "bad")
     for m in (n1, n2, web):
         refuse(n1, "nginx", m.name + ": health failed", "--first " + m.name)
-        eventually(m, "curl -s localhost:81 | grep -x one")
+        m.eventually("curl -s localhost:81 | grep -x one")
     all_say(ms, "curl -sS localhost:81", "one")
 
     tap.note("(the deployer of the previous release, and then a conversion)")
-    say(n3, "cp -a /etc/nginx/. /root/nginx")
+    n3.say("cp -a /etc/nginx/. /root/nginx")
     write(n3, 200, "two")
-    say(n3, "/root/keelfs-previous deploy nginx /root/nginx --wait 1s", "to 4 machines")
+    n3.say("/root/keelfs-previous deploy nginx /root/nginx --wait 1s", "to 4 machines")
     all_say(ms, "curl -sS localhost:81", "two")
-    say(web, "rm -r /run/systemd/system/keelfs-agent@nginx.service.d && systemctl daemon-reload && "
-             "keelfs agent add %s --install files && test ! -L /etc/nginx" % flags)
+    web.say("rm -r /run/systemd/system/keelfs-agent@nginx.service.d && systemctl daemon-reload && "
+            "keelfs agent add %s --install files && test ! -L /etc/nginx" % flags)
     write(n1, 200, "three")
     deploy(n1, "nginx", wanted="n1 n2 n3 web: replaces conf.d/page.conf")
     all_say(ms, "curl -sS localhost:81", "three")
 
 
 def the_fleet_has_converged(ms):
-    eventually(ms[0], "! keelfs status | grep 'keelfs deploy'")
+    ms[0].eventually("! keelfs status | grep 'keelfs deploy'")
 
 
 STEPS = (sshd, nftables, bind, sudo, haproxy, postfix, units, agents_of_two_versions_and_both_modes,
          the_fleet_has_converged)
 
 
-@test(limit=2400, needs=units_test.NEEDS, soak="takes minutes")
+@test(limit=2400, needs=NEEDS, soak="takes minutes")
 def each_service_runs_the_good_release_after_a_bad_one(base):
-    packages = units_test.current_packages()
-    ms = units_test.make_machines(base, "n1", "n2", "n3", "web")
-    set_up(ms, packages)
+    ms = Fleet(packages.system(base), "n1", "n2", "n3", "web")
+    set_up(ms)
     for step in STEPS:
-        units_test.section(step.__name__.replace("_", " "))
+        tap.note("=== " + step.__name__.replace("_", " "))
         step(ms)
 
 
 if __name__ == "__main__":
-    package_test.main(__doc__)
+    packages.main(__doc__)

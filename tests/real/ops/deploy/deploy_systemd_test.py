@@ -2,22 +2,19 @@
 # test: "deploy_systemd" tier=systemd seconds=600
 """Deployments of Debian's own /etc/nginx to four machines under a real systemd. The output is a transcript.
 
-It takes the same variables as package_test.py. The Debian needs nginx and curl."""
+It takes the variable of harness/packages.py. The Debian needs nginx and curl."""
 
 import collections
 import contextlib
 import http.client
-import re
 import threading
 import time
 
-from harness import machines, tap
+from harness import packages, tap
+from harness.fleet import Fleet
+from harness.packages import current_packages
 from harness.tap import expect, expect_equal, test
-import package_test
-from package_test import install, wires
-from systemd_test import boot, booted, eventually, invitation, say, shut_down
-
-tap.TESTS.clear()  # those of the imported files
+from torture.wires import Wires
 
 NAMES = ("n1", "n2", "n3", "web")
 SITE = "/cluster/nginx/sites-available/default"
@@ -31,7 +28,7 @@ def load():
 
     def send(number, name):
         while not stop.wait(0.01):
-            with contextlib.closing(http.client.HTTPConnection(wires.Wires.address(number), timeout=30)) as c:
+            with contextlib.closing(http.client.HTTPConnection(Wires.address(number), timeout=30)) as c:
                 try:
                     c.request("GET", "/")
                     response = c.getresponse()
@@ -61,29 +58,28 @@ def reloads(ms):
 
 
 def serve(m, text):
-    say(m, "sed -i '/^\\slocation \\/ {/,/}/c\\\\tlocation / {\\n\\t\\t%s\\n\\t}' %s" % (text, SITE))
+    m.say("sed -i '/^\\slocation \\/ {/,/}/c\\\\tlocation / {\\n\\t\\t%s\\n\\t}' %s" % (text, SITE))
 
 
-def set_up(n1, n2, n3, web):
-    for m in (n1, n2, n3):
-        install(m, "keelfs_*", "keelfs-server_*")
-    install(web, "keelfs_*")
-    for m, join in zip((n2, n3), re.findall(r"keelfs join .*", say(n1, "keelfs init"))):
-        say(m, join, "enabled and running")
-    say(web, invitation(n1, " --agent nginx"), "enabled and running")
+def set_up(fleet):
+    n1, n2, n3, web = fleet
+    for m in fleet:
+        m.install_packages(current_packages())
+    fleet.form_cluster(3)
+    web.say(n1.invitation(" --agent nginx"), "enabled and running")
     for m in (n1, n2, n3, web):
-        eventually(m, "systemctl is-active nginx")
-        say(m, "keelfs agent add nginx --directory /etc/nginx --install files --check 'nginx -t' "
-               "--reload 'systemctl reload nginx' --health 'curl -fsS -o /dev/null localhost'", "enabled and running")
-    say(web, "! keelfs put /deploy/nginx/stable x", "permission denied")
-    say(n1, "cp -a /etc/nginx/ /cluster/nginx && " + DEPLOY, "to 4 machines")
+        m.eventually("systemctl is-active nginx")
+        m.say("keelfs agent add nginx --directory /etc/nginx --install files --check 'nginx -t' "
+              "--reload 'systemctl reload nginx' --health 'curl -fsS -o /dev/null localhost'", "enabled and running")
+    web.say("! keelfs put /deploy/nginx/stable x", "permission denied")
+    n1.say("cp -a /etc/nginx/ /cluster/nginx && " + DEPLOY, "to 4 machines")
 
 
 def a_syntax_error_reaches_no_machine(*ms):
     before = reloads(ms)
     with load() as counts:
         serve(ms[1], "retrun 200;")
-        say(ms[1], "! " + DEPLOY, 'unknown directive "retrun"')
+        ms[1].say("! " + DEPLOY, 'unknown directive "retrun"')
     expect_equal((failing(counts), reloads(ms)), ([], before), "failed requests and reloads")
 
 
@@ -91,84 +87,81 @@ def an_error_503_reaches_one_machine(*ms):
     before = reloads(ms)
     with load() as counts:
         serve(ms[1], "return 503;")
-        say(ms[1], "! " + DEPLOY, "stopped; all machines run")
+        ms[1].say("! " + DEPLOY, "stopped; all machines run")
     expect_equal((failing(counts), reloads(ms)), (["n1"], [before[0] + 2] + before[1:]), "failed requests and reloads")
-    eventually(ms[0], "curl -fsS -o /dev/null localhost")
+    ms[0].eventually("curl -fsS -o /dev/null localhost")
 
 
 def a_good_change_reaches_all_without_a_failed_request(*ms):
     before = reloads(ms)
     serve(ms[1], 'return 200 "good";')
-    say(ms[1], DEPLOY + " --dry-run", "+\t\treturn 200")
+    ms[1].say(DEPLOY + " --dry-run", "+\t\treturn 200")
     with load() as counts:
-        say(ms[1], DEPLOY, "to 4 machines")
+        ms[1].say(DEPLOY, "to 4 machines")
     expect_equal((failing(counts), reloads(ms)), ([], [n + 1 for n in before]), "failed requests and reloads")
     for m in ms:
-        say(m, "curl -sS localhost", "good")
-    say(ms[2], "keelfs deploy nginx --status", "host=n2")
+        m.say("curl -sS localhost", "good")
+    ms[2].say("keelfs deploy nginx --status", "host=n2")
 
 
 def a_machine_loses_power_during_a_trial(n1, n2, n3, web):
     serve(n1, 'return 200 "unconfirmed";')
-    say(n1, "systemd-run -q -u trial keelfs deploy nginx /cluster/nginx --first web --wait 10m")
-    eventually(web, "curl -sS localhost | grep unconfirmed")
+    n1.say("systemd-run -q -u trial keelfs deploy nginx /cluster/nginx --first web --wait 10m")
+    web.eventually("curl -sS localhost | grep unconfirmed")
     tap.note("(web loses power)")
     web.close()
-    boot(web)
-    booted(web)
-    say(web, "curl -sS localhost", "good")
+    web.boot()
+    web.await_boot()
+    web.say("curl -sS localhost", "good")
     expect(int(web.run("systemctl show -P ActiveEnterTimestampMonotonic keelfs-agent@nginx")) <
            int(web.run("systemctl show -P InactiveExitTimestampMonotonic nginx")), "nginx started before the agent")
-    eventually(n1, "journalctl -o cat -u trial | grep 'stopped; all machines run'")
-    say(n1, "journalctl -o cat -u trial", "web: the agent restarted during the trial")
+    n1.eventually("journalctl -o cat -u trial | grep 'stopped; all machines run'")
+    n1.say("journalctl -o cat -u trial", "web: the agent restarted during the trial")
 
 
 def an_offline_machine_catches_up_at_boot(n1, n2, n3, web):
-    shut_down(web)
+    web.shut_down()
     serve(n1, 'return 200 "later";')
-    say(n1, DEPLOY + " --skip-offline", "skipped: web")
-    boot(web)
-    eventually(n1, "keelfs deploy nginx --status | grep \"web *$(head -c 8 /cluster/deploy/nginx/stable) *idle\"")
-    say(web, "curl -sS localhost", "later")
+    n1.say(DEPLOY + " --skip-offline", "skipped: web")
+    web.boot()
+    n1.eventually("keelfs deploy nginx --status | grep \"web *$(head -c 8 /cluster/deploy/nginx/stable) *idle\"")
+    web.say("curl -sS localhost", "later")
 
 
 def an_edit_of_the_draft_is_enough(n1, n2, n3, web):
-    say(n1, "systemd-run -q -u follow %s --follow" % DEPLOY)
-    eventually(n1, "journalctl -o cat -u follow | grep waiting")
-    say(n1, "systemctl restart keelfs")
+    n1.say("systemd-run -q -u follow %s --follow" % DEPLOY)
+    n1.eventually("journalctl -o cat -u follow | grep waiting")
+    n1.say("systemctl restart keelfs")
     time.sleep(3)
     serve(n3, 'return 200 "followed";')
-    eventually(n1, "journalctl -o cat -u follow | grep 'to 4 machines'")
-    say(web, "curl -sS localhost", "followed")
-    say(n1, "systemctl stop follow; journalctl -o cat -u follow")
+    n1.eventually("journalctl -o cat -u follow | grep 'to 4 machines'")
+    web.say("curl -sS localhost", "followed")
+    n1.say("systemctl stop follow; journalctl -o cat -u follow")
 
 
 def nginx_starts_while_the_cluster_is_down(n1, n2, n3, web):
     for m in (web, n1, n2, n3):
-        shut_down(m)
-    boot(web)
-    eventually(web, "curl -sS localhost | grep followed")
-    say(web, "keelfs agent remove nginx && stat -c %F /etc/nginx && nginx -t", "directory\n")
-    say(web, "! systemctl is-enabled keelfs-agent@nginx", "disabled")
+        m.shut_down()
+    web.boot()
+    web.eventually("curl -sS localhost | grep followed")
+    web.say("keelfs agent remove nginx && stat -c %F /etc/nginx && nginx -t", "directory\n")
+    web.say("! systemctl is-enabled keelfs-agent@nginx", "disabled")
 
 
-STEPS = (set_up, a_syntax_error_reaches_no_machine, an_error_503_reaches_one_machine,
+STEPS = (a_syntax_error_reaches_no_machine, an_error_503_reaches_one_machine,
          a_good_change_reaches_all_without_a_failed_request, a_machine_loses_power_during_a_trial,
          an_offline_machine_catches_up_at_boot, an_edit_of_the_draft_is_enough, nginx_starts_while_the_cluster_is_down)
 
 
 @test(limit=800, needs=("ip", "nsenter", "unshare"))
 def a_bad_change_reaches_one_machine_and_a_good_one_reaches_all(base):
-    net = wires.Wires(len(NAMES))
-    tap.AT_END.insert(0, net.close)
-    ms = []
-    tap.AT_END.insert(0, lambda: [m.close() for m in ms])
-    for n, name in enumerate(NAMES, 1):
-        ms.append(machines.Machine(base, package_test.LOWER, name, net.wrap(n)))
+    ms = Fleet(packages.system(base), *NAMES)
+    tap.note("=== set up")
+    set_up(ms)
     for step in STEPS:
         tap.note("=== " + step.__name__.replace("_", " "))
         step(*ms)
 
 
 if __name__ == "__main__":
-    package_test.main(__doc__)
+    packages.main(__doc__)

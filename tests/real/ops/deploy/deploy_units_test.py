@@ -1,17 +1,13 @@
 #!/usr/bin/env -S PYTHONPATH=tests python3
 # test: "real deploy_units" tier=soak seconds=1200 online
-"""An agent's check of its service's units under a real systemd, with the stand-in service of share_site.py. The
+"""An agent's check of its service's units under a real systemd, with the stand-in service of harness/stand_in.py. The
 machines need what tests/catalogue/README.md says."""
 
-import os
-import sys
 import time
 
-from harness import ROOT, rig, tap
+from harness import rig, tap
+from harness.stand_in import cluster, loads, runs
 from harness.tap import expect, expect_equal, test
-
-sys.path.append(os.path.join(ROOT, "tests/real/ops/service"))
-from share_site import cluster  # noqa: E402
 
 in_the_soak = test(limit=600, soak="boots machines, and waits for rollbacks")
 
@@ -43,8 +39,8 @@ def a_release_that_ends_the_service_reaches_one_machine(base):
         n1.say(DEPLOY % "one")
         for value, cause in ("typo", "has failed"), ("quit", "is not running"):
             n1.refuses(DEPLOY % value, "n1: app.service %s.*stopped; all machines run" % cause)
-            n1.runs("one")
-            expect(value not in n2.loads(), "the release has reached n2")
+            runs(n1, "one")
+            expect(value not in loads(n2), "the release has reached n2")
         n2.say("systemctl kill --signal KILL app")
         reports(n1, "app.service has failed")
         n2.say("systemctl start app")

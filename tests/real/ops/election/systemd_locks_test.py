@@ -3,20 +3,14 @@
 """Jobs under `flock` on members from the packages, under a real systemd, whose unit restricts what keelfs may do to them.
 The output is a transcript.
 
-It takes the same variables as package_test.py."""
+It takes the variable of harness/packages.py."""
 
-import re
-
-from harness import machines, tap
+from harness import packages, tap
+from harness.fleet import Fleet
+from harness.packages import current_packages, previous_packages
+from harness.reboot_example import BOOT_ID, REQUEST, SETTLE, turn_is_released
 from harness.tap import expect, expect_equal, test
-import package_test
-from package_test import install, wires
-from reboot_test import BOOT_ID, REQUEST, SETTLE, boot, turn_is_released
-from systemd_test import eventually, main_pid, say
-from units_test import current_packages
-import judge  # package_test has added its folder
-
-tap.TESTS.clear()  # those of the imported programs
+from torture import judge
 
 # job NAME [STEPS] records its steps. The machines share a clock.
 JOB = """#!/bin/bash
@@ -39,7 +33,7 @@ WantedBy=multi-user.target
 
 
 def start(m, name):
-    say(m, "systemd-run -q -u %s -p User=nobody -p RemainAfterExit=yes flock /cluster/job.lock job %s" % (name, name))
+    m.say("systemd-run -q -u %s -p User=nobody -p RemainAfterExit=yes flock /cluster/job.lock job %s" % (name, name))
 
 
 def steps(m, name):
@@ -52,8 +46,8 @@ def works(m, name):
 
 
 def ends(m, name, status):
-    eventually(m, "test $(systemctl show -P MainPID %s) = 0" % name)
-    expect_equal(say(m, "systemctl show -P ExecMainStatus " + name), "%d\n" % status, "the status of " + name)
+    m.eventually("test $(systemctl show -P MainPID %s) = 0" % name)
+    expect_equal(m.say("systemctl show -P ExecMainStatus " + name), "%d\n" % status, "the status of " + name)
 
 
 def finish(m, name):
@@ -64,7 +58,7 @@ def finish(m, name):
 
 def outlast_a_lock(m):
     m.run("keelfs put /timer 1 --lease $(keelfs lease grant 16 | cut -d' ' -f2)")
-    eventually(m, "! test -e /cluster/timer")
+    m.eventually("! test -e /cluster/timer")
 
 
 def expect_no_overlap(ms):
@@ -73,29 +67,29 @@ def expect_no_overlap(ms):
     tap.note("(%d jobs without an overlap)" % len({event[1] for event in events}))
 
 
-def set_up(base, net, n1, n2, n3):
-    previous = list(package_test.previous_packages(base, current_packages()))
+def set_up(base, ms):
+    n1, n2, n3 = ms
+    previous = previous_packages(base)
     for m in (n1, n2, n3):
-        install(m, *(previous if m is n3 else current_packages()))
+        m.install_packages(previous if m is n3 else current_packages())
         m.put("/usr/bin/job", JOB)
         m.run("chmod +x /usr/bin/job && install -m 666 /dev/null /var/tmp/steps")
-    for m, command in zip((n2, n3), re.findall(r"keelfs join .*", say(n1, "keelfs init"))):
-        say(m, command, "enabled and running")
-    say(n1, "install -m 644 /dev/null /cluster/job.lock")
+    ms.form_cluster(3)
+    n1.say("install -m 644 /dev/null /cluster/job.lock")
 
 
 def upgrades_under_the_lock(base, net, n1, n2, n3):
     """From the previous release, and then from this one."""
     for name in ("upgrade", "reinstall"):
-        old = main_pid(n3)
-        package_test.copy_packages(n3, *current_packages())
+        old = n3.main_pid()
+        n3.put_packages(current_packages())
         script = "job %s 5 && apt-get install -qy --reinstall /tmp/new/*.deb && job %s" % (name, name)
-        say(n3, "systemd-run -q -u %s -p RemainAfterExit=yes flock /cluster/job.lock sh -c '%s'" % (name, script))
-        eventually(n3, "grep -qw %s /var/tmp/steps" % name)
+        n3.say("systemd-run -q -u %s -p RemainAfterExit=yes flock /cluster/job.lock sh -c '%s'" % (name, script))
+        n3.eventually("grep -qw %s /var/tmp/steps" % name)
         start(n1, "after-" + name)
         tap.wait_until(lambda: steps(n3, name) > 5, 120, "the end of apt", pause=0.5)
-        say(n3, "journalctl -o cat -u " + name, "Setting up keelfs-server")
-        expect(main_pid(n3) != old, "the upgrade did not restart the member")
+        n3.say("journalctl -o cat -u " + name, "Setting up keelfs-server")
+        expect(n3.main_pid() != old, "the upgrade did not restart the member")
         outlast_a_lock(n1)
         finish(n3, name)
         finish(n1, "after-" + name)
@@ -105,26 +99,26 @@ def stop(base, net, n1, n2, n3):
     start(n2, "stopped")
     works(n2, "stopped")
     start(n1, "after-stop")
-    say(n2, "systemctl stop keelfs && ! findmnt /cluster")
+    n2.say("systemctl stop keelfs && ! findmnt /cluster")
     outlast_a_lock(n1)
     works(n2, "stopped")
-    say(n2, "systemctl start keelfs && ! flock -n /cluster/job.lock true")
+    n2.say("systemctl start keelfs && ! flock -n /cluster/job.lock true")
     finish(n2, "stopped")
     finish(n1, "after-stop")
-    eventually(n2, "! grep -x lock-keeper /proc/*/comm")
+    n2.eventually("! grep -x lock-keeper /proc/*/comm")
 
 
 def cut_off(net, m, name):
     """The state "t" shows that the unit permits ptrace."""
     net.filter(2, [net.from_node(n) for n in (1, 3)])
-    eventually(m, "grep 'State:.*tracing stop' /proc/$(systemctl show -P MainPID %s)/status" % name)
+    m.eventually("grep 'State:.*tracing stop' /proc/$(systemctl show -P MainPID %s)/status" % name)
 
 
 def cuts(base, net, n1, n2, n3):
     start(n2, "alone")
     works(n2, "alone")
     cut_off(net, n2, "alone")
-    say(n2, "! keelfs status", "paused")
+    n2.say("! keelfs status", "paused")
     outlast_a_lock(n1)
     net.heal()
     finish(n2, "alone")
@@ -133,20 +127,20 @@ def cuts(base, net, n1, n2, n3):
         works(n2, name)
         start(n1, "after-" + name)
         if name != "cut":
-            say(n2, "systemctl stop keelfs")
+            n2.say("systemctl stop keelfs")
         cut_off(net, n2, name)
         works(n1, "after-" + name)
         net.heal()
         ends(n2, name, 9)
         finish(n1, "after-" + name)
-    say(n2, "systemctl start keelfs")
+    n2.say("systemctl start keelfs")
 
 
 def crash(base, net, n1, n2, n3):
     start(n2, "crashed")
     works(n2, "crashed")
     start(n1, "after-crash")
-    say(n2, "kill -9 " + main_pid(n2))
+    n2.say("kill -9 " + n2.main_pid())
     ends(n2, "crashed", 9)
     finish(n1, "after-crash")
 
@@ -155,36 +149,31 @@ def rolling_reboot(base, net, *ms):
     for m in ms:
         m.put("/etc/systemd/system/loop.service", LOOP)
         m.put("/etc/systemd/system/keelfs-reboot.service.d/test.conf", BOOT_ID + "Environment=INTERVAL=1 SETTLE=%d\n" % SETTLE)
-        say(m, "cd /usr/share/doc/keelfs/examples/reboot && install keelfs-reboot /usr/local/sbin/ && "
-               "cp keelfs-reboot.service /etc/systemd/system/ && systemctl enable --now keelfs-reboot loop")
+        m.say("cd /usr/share/doc/keelfs/examples/reboot && install keelfs-reboot /usr/local/sbin/ && "
+              "cp keelfs-reboot.service /etc/systemd/system/ && systemctl enable --now keelfs-reboot loop")
     for m in ms:
         m.run(REQUEST)
     for _ in ms:
-        off = tap.wait_until(lambda: [m for m in ms if m.process.poll() is not None], 120, "the next reboot", pause=0.2)
+        off = tap.wait_until(lambda: [m for m in ms if not m.is_on()], 120, "the next reboot", pause=0.2)
         expect_equal(len(off), 1, "the machines that are off")
-        boot(off[0])
+        off[0].power_cycle()
     turn_is_released(ms[0])
     for m in ms:
-        say(m, "test ! -e /run/reboot-required")
-        eventually(m, "test $(wc -l </var/tmp/steps) -gt " + m.run("wc -l </var/tmp/steps").strip())
+        m.say("test ! -e /run/reboot-required")
+        m.eventually("test $(wc -l </var/tmp/steps) -gt " + m.run("wc -l </var/tmp/steps").strip())
     for m in ms:
         m.run("systemctl stop loop")
 
 
 @test(limit=900, needs=("ip", "nft", "nsenter", "unshare"))
 def no_job_runs_beside_its_successor(base):
-    net = wires.Wires(3)
-    tap.AT_END.insert(0, net.close)
-    ms = []
-    tap.AT_END.insert(0, lambda: [m.close() for m in ms])
-    for n in (1, 2, 3):
-        ms.append(machines.Machine(base, package_test.LOWER, "n%d" % n, net.wrap(n)))
-    set_up(base, net, *ms)
+    ms = Fleet(packages.system(base), "n1", "n2", "n3")
+    set_up(base, ms)
     for step in (upgrades_under_the_lock, stop, cuts, crash, rolling_reboot):
         tap.note("=== " + step.__name__.replace("_", " "))
-        step(base, net, *ms)
+        step(base, ms.net, *ms)
         expect_no_overlap(ms)
 
 
 if __name__ == "__main__":
-    package_test.main(__doc__)
+    packages.main(__doc__)

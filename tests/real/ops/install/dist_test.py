@@ -14,14 +14,13 @@ import shutil
 import subprocess
 import sys
 
-from harness import machines, ports, rig, tap
+from harness import ROOT, ports, rig, tap
+from harness.fleet import Fleet
+from harness.shells import ManualWires, Shell, shells_on
+from harness.systems import Debian, minimal_debian
 from harness.tap import expect, expect_equal, test
-import operations_test
-from operations_test import ip
+from harness.transcripts import TOKEN, run_page
 
-tap.TESTS.clear()  # those of the imported files
-
-HERE = pathlib.Path(__file__).resolve().parent
 NATIVE = {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine())
 SOAK = "it compiles the program twice"
 PROGRAMS = "systemd-sysv,dbus,nginx-light,redis-server,curl,procps,libnss-systemd,libnss-myhostname"
@@ -49,7 +48,7 @@ def archives():
         return pathlib.Path(os.environ["KEELFS_DIST"]).resolve()
     for program in "apt-get", "qemu-aarch64":
         rig.need_program(program)
-    top = HERE.parents[3]
+    top = pathlib.Path(ROOT)
     subprocess.run([sys.executable, top / "packaging/dist.py", top / "build-dist"], check=True, stdout=sys.stderr)
     return top / "build-dist"
 
@@ -61,49 +60,7 @@ def unpacked(base, architecture):
 
 
 def debian(release):
-    return machines.debian(str(build_directory() / ("plain-" + release)), release, PROGRAMS)
-
-
-def make_network():
-    rig.need_root("making machines")
-    ports.own_network()
-    ip("link", "add", "hub", "up", "type", "bridge")
-
-
-class Shell(operations_test.Machine):
-    """A shell on the machine nNUMBER, which `words` starts. The machine gets the address 10.0.0.NUMBER."""
-
-    def __init__(self, number, words):
-        self.name = "n%d" % number
-        self.shell = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                                      text=True, preexec_fn=rig.die_with_parent,
-                                      env={"PATH": "/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin", "HOME": "/root"})
-        self.run("cd")
-        ip("link", "add", "to%d" % number, "type", "veth", "peer", "name", "eth", "netns", str(self.shell.pid))
-        ip("link", "set", "to%d" % number, "master", "hub", "up")
-        subprocess.run(["nsenter", "--target", str(self.shell.pid), "--net", "ip", "-batch", "-"], check=True, text=True,
-                       input="link set lo up\naddress add 10.0.0.%d/24 dev eth\nlink set eth up\n"
-                             "route add default dev eth\n" % number)
-
-    def check(self, command, wanted=""):
-        *lines, status = self.run("%s; printf '\\n%%d' $?" % command)
-        output = "\n".join(lines)
-        tap.note("%s$ %s\n%s" % (self.name, command, output))
-        expect(status == "0" and wanted in output, "%s: '%s' ended with %s: %s" % (self.name, command, status, output))
-        return output
-
-    def wait(self, command):
-        tap.wait_until(lambda: self.run("{ %s; } >/dev/null 2>&1; echo $?" % command) == ["0"], 60, command, pause=0.3)
-
-    def close(self):
-        self.shell.kill()
-        self.shell.wait()
-
-
-def entered(number, machine):
-    """Returns a shell on a machine that has booted with an empty network namespace."""
-    return Shell(number, ["nsenter", "--target", machine.first, "--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup",
-                          "--root", "--wd", "bash", "--noprofile", "--norc"])
+    return minimal_debian(str(build_directory() / ("plain-" + release)), release, PROGRAMS)
 
 
 @test(limit=3600, needs=("readelf", "sha256sum"), soak=SOAK)
@@ -131,29 +88,27 @@ def the_arm64_program_opens_the_data_of_all_releases(base):
     names = ["what one node stored opens", "what three members stored opens",
              "a snapshot of an earlier release is restored",
              "attributes large values and users of an earlier release open"]
-    done = subprocess.run([sys.executable, HERE / "../compat/stored_data_test.py", *names], stdout=subprocess.PIPE, text=True,
+    program, = pathlib.Path(ROOT, "tests/real").rglob("stored_data_test.py")
+    done = subprocess.run([sys.executable, program, *names], stdout=subprocess.PIPE, text=True,
                           env=dict(os.environ, KEELFS=str(launcher), KEELFS_SLOW=str(3 * tap.SLOW)))
     expect_equal(len(re.findall(r"^ok [^#]*$", done.stdout, re.M)), len(names), "passed tests of\n" + done.stdout)
 
 
 def tutorial_on(base, lower, program):
-    booted, shells = [], {}
-    try:
-        for number in 1, 2, 3, 4:
-            m = machines.Machine(base, lower, "n%d" % number, ["unshare", "--net"])
-            booted.append(m)
+    with Fleet(Debian(base, lower), "n1", "n2", "n3", "n4", network=ManualWires) as fleet:
+        shells = shells_on(fleet)
+        for m in fleet:
             m.put("/root/keelfs", program)
-            shells[m.name] = entered(number, m)
-            shells[m.name].check("chmod +x keelfs")
+            m.run("chmod +x /root/keelfs")
         n1, n2, _, n4 = shells.values()
         n1.check("grep PRETTY_NAME /etc/os-release; systemctl --version | head -n 1; grep ^hosts /etc/nsswitch.conf")
         n1.check("! ldconfig -p | grep -E 'libfuse|liblmdb|libuv|libprotobuf|libyaml' && ! command -v fusermount3")
-        wrong = operations_test.run_page(shells, "getting-started/TUTORIAL.md", {})
+        wrong = run_page(shells, "getting-started/TUTORIAL.md", {})
         expect(not wrong, "\n".join(wrong))
 
         n1.check("id keelfs && mkdir /cluster/app && echo one >/cluster/app/conf")
         token = n1.check("keelfs token create --mount-only --prefix /app/")
-        n4.check("./keelfs join --mount-only 10.0.0.1 " + operations_test.TOKEN.search(token)[0], "enabled and running")
+        n4.check("./keelfs join --mount-only 10.0.0.1 " + TOKEN.search(token)[0], "enabled and running")
         n4.check("cat /cluster/conf", "one")
         # An upgrade to a different file keeps the mount, and the files that are open on it.
         n2.check("exec 7</cluster/app/conf; echo >>keelfs; ./keelfs install", "systemctl restart keelfs.service")
@@ -165,12 +120,9 @@ def tutorial_on(base, lower, program):
                  "cat /mnt/more/app/conf && umount /mnt/more", "one")
         # These lookups would load the machine's NSS modules.
         n1.check("keelfs --endpoints unknown.invalid:2379 --dial-timeout 1s --command-timeout 1s get /a; (($? < 128))")
-        page = (HERE.parents[3] / "docs/getting-started/INSTALL.md").read_text()
+        page = pathlib.Path(ROOT, "docs/getting-started/INSTALL.md").read_text()
         n4.check("keelfs leave && " + " && ".join(re.findall(r"^    (.*)", page.split("# Remove the static program")[1], re.M)))
         expect_equal(n4.check("find /etc/systemd /etc/sysusers.d /usr -name '*keelfs*'"), "", "what remains")
-    finally:
-        for m in *shells.values(), *booted:
-            m.close()
 
 
 @test(limit=3600, needs=("ip", "nsenter", "unshare"), soak=SOAK)
@@ -178,7 +130,6 @@ def the_program_alone_runs_the_tutorial_under_systemd(base):
     program = (unpacked(base, NATIVE) / "keelfs").read_bytes()
     roots = os.environ.get("KEELFS_DEBIANS", "").split() or [debian("bullseye"), debian("trixie")]
     for number, root in enumerate(roots):
-        make_network()
         tutorial_on(os.path.join(base, str(number)), root, program)
 
 
@@ -187,8 +138,8 @@ def the_program_serves_mounts_beside_only_busybox(base):
     if b"ld-linux" in pathlib.Path(shutil.which("busybox")).read_bytes()[:4096]:
         raise tap.Skip("busybox is not static")
     program = unpacked(base, NATIVE) / "keelfs"
-    make_network()
-    shells = []
+    rig.need_root("making machines")
+    net, shells = ManualWires(3), []
     try:
         for number in 1, 2, 3:
             root = pathlib.Path(base, "n%d" % number)
@@ -196,15 +147,15 @@ def the_program_serves_mounts_beside_only_busybox(base):
                 (root / folder).mkdir(parents=True)
             shutil.copy(shutil.which("busybox"), root / "bin")
             shutil.copy(program, root / "bin")
-            shells.append(Shell(number, ["unshare", "--net", "--mount", "--uts", "--pid", "--fork", "--kill-child",
-                                         "sh", "-ec", BUSYBOX_MACHINE, "machine", root, "n%d" % number]))
+            shells.append(Shell(root.name, [*net.wrap(number), "unshare", "--mount", "--uts", "--pid", "--fork", "--kill-child",
+                                            "sh", "-ec", BUSYBOX_MACHINE, "machine", root, root.name]))
         n1, n2, n3 = shells
 
         def set_up(m, command):
             output = m.check(command, "does not run systemd")
             m.run(re.search(r"\(set -a.*", output)[0] + " </dev/null >>log 2>&1 & server=$!")
             m.wait("test -d /cluster/.keelfs")
-            return operations_test.TOKEN.findall(output)
+            return TOKEN.findall(output)
 
         # A member with etcd's defaults, which name localhost.
         n3.run("mkdir /one; keelfs server --data-dir one --mount /one </dev/null >one.log 2>&1 & server=$!")
@@ -216,7 +167,7 @@ def the_program_serves_mounts_beside_only_busybox(base):
         n1.check("mkdir /cluster/app && echo one >/cluster/app/new && mv /cluster/app/new /cluster/app/conf")
         n2.check("cat /cluster/app/conf", "one")
         n3.check("echo 10.0.0.1 first >/etc/hosts")
-        token = operations_test.TOKEN.search(n1.check("keelfs token create --mount-only --prefix /app/"))[0]
+        token = TOKEN.search(n1.check("keelfs token create --mount-only --prefix /app/"))[0]
         set_up(n3, "keelfs join --mount-only first " + token)
         n3.check("cat /cluster/conf", "one")
         n3.check("kill $server; wait $server; ! grep keelfs /proc/mounts")
@@ -229,6 +180,7 @@ def the_program_serves_mounts_beside_only_busybox(base):
     finally:
         for m in shells:
             m.close()
+        net.close()
 
 
 if __name__ == "__main__":

@@ -12,12 +12,9 @@ import shutil
 import subprocess
 import sys
 
-from harness import ports, rig, tap
+from harness import ROOT, rig, tap
+from harness.shells import host_copies
 from harness.tap import expect, expect_equal, test
-import operations_test
-from install_test import TOP, run
-
-tap.TESTS.clear()  # install_test's own
 
 # Podman keeps its state in the test's directory and never pulls an image.
 STORAGE_CONF = """[storage]
@@ -57,7 +54,7 @@ await() {
 
 
 def page(name):
-    return pathlib.Path(TOP, "docs", name).read_text()
+    return pathlib.Path(ROOT, "docs", name).read_text()
 
 
 def commands_under(name, heading):
@@ -69,35 +66,29 @@ def commands_under(name, heading):
 
 @test(limit=1800, needs=("ip", "unshare", "git", "meson"), soak="compiles the whole program")
 def meson_installs_a_working_program(base):
-    rig.need_root("making a machine")
-    ports.own_network()
-    operations_test.ip("link", "add", "hub", "up", "type", "bridge")
     checkout = pathlib.Path(base, "n1/files/root/checkout")
-    machine = operations_test.Machine(base, 1)
-    try:
+    with host_copies(base, 1) as (machine,):
         checkout.mkdir()
-        subprocess.run(["sh", "-c", 'packaging/source-files | xargs -0 cp -P --parents -t "$0"', checkout], cwd=TOP, check=True)
-        run(machine, "rm /usr/local/bin/keelfs && cd checkout")
-        run(machine, "PATH=%s:$PATH" % os.path.dirname(shutil.which("cc")))  # ./dev may have fetched the compiler
+        subprocess.run(["sh", "-c", 'packaging/source-files | xargs -0 cp -P --parents -t "$0"', checkout], cwd=ROOT, check=True)
+        machine.check("rm /usr/local/bin/keelfs && cd checkout")
+        machine.check("PATH=%s:$PATH" % os.path.dirname(shutil.which("cc")))  # ./dev may have fetched the compiler
         for command in commands_under("../CONTRIBUTING.md", "Install without packages").split("\n"):
-            run(machine, command)
-        run(machine, "cd /usr/local && ls share/man/man1/keelfs.1 share/man/man8/keelfs-server.8 "
-                     "share/bash-completion/completions/keelfs lib/sysusers.d/keelfs.conf "
-                     "lib/systemd/system/keelfs-mount.service")
-        run(machine, "grep -x 'ExecStart=/usr/local/bin/keelfs server' lib/systemd/system/keelfs.service")
-        expect_equal(run(machine, "systemctl start keelfs && echo 30s >/cluster/timeout && keelfs get /timeout")[:2],
+            machine.check(command)
+        machine.check("cd /usr/local && ls share/man/man1/keelfs.1 share/man/man8/keelfs-server.8 "
+                      "share/bash-completion/completions/keelfs lib/sysusers.d/keelfs.conf "
+                      "lib/systemd/system/keelfs-mount.service")
+        machine.check("grep -x 'ExecStart=/usr/local/bin/keelfs server' lib/systemd/system/keelfs.service")
+        expect_equal(machine.check("systemctl start keelfs && echo 30s >/cluster/timeout && keelfs get /timeout").split()[:2],
                      ["/timeout", "30s"], "the key on the installed member")
-    finally:
-        machine.close()
 
 
 def with_podman(base, heading, checks):
     """Loads the image, runs the commands under `heading`, and returns what `checks` prints."""
     rig.need_root("podman")
     os.mkdir(base + "/build")
-    subprocess.run([sys.executable, TOP + "/packaging/image.py", rig.keelfs()], cwd=base, check=True,
+    subprocess.run([sys.executable, ROOT + "/packaging/image.py", rig.keelfs()], cwd=base, check=True,
                    stdout=subprocess.DEVNULL)
-    shutil.copytree(TOP + "/examples", base + "/examples")
+    shutil.copytree(ROOT + "/examples", base + "/examples")
     pathlib.Path(base, "storage.conf").write_text(STORAGE_CONF % base)
     pathlib.Path(base, "containers.conf").write_text(CONTAINERS_CONF)
     load = re.search(r"`(podman load .*?)`", page("guides/CONTAINERS.md")).group(1)

@@ -2,7 +2,7 @@
 # test: "real install" tier=ci seconds=1100 disk uninstrumented
 """The Debian packages are built, installed and started as docs/getting-started/INSTALL.md says.
 
-The machines are those of operations_test.py, with a script in place of systemd.
+The machines are those of harness/shells.py, with a script in place of systemd.
 package_test.py does more, under a real systemd."""
 
 import glob
@@ -12,13 +12,9 @@ import re
 import shutil
 import subprocess
 
-from harness import ports, rig, tap
-from harness.tap import expect, expect_equal, test
-import operations_test
-
-tap.TESTS.clear()  # operations_test's own
-
-TOP = os.path.realpath(os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../../.."))
+from harness import ROOT, rig, tap
+from harness.shells import host_copies
+from harness.tap import expect_equal, test
 
 # Saves minutes: an object that the tests' own build has is copied. tests/release/debian really compiles the packages.
 COMPILER = """#!/bin/sh
@@ -29,7 +25,6 @@ done
 exec cc "$@"
 """
 
-
 # Without package lists, apt uses only the given files and what is installed.
 APT_CONFIG = """Dir::State::Lists "/root/lists";
 Dir::Cache "/root/cache";
@@ -39,7 +34,7 @@ DPkg::Options { "--force-unsafe-io"; "--no-triggers"; };
 
 
 def command_of_the_manual():
-    with open(os.path.join(TOP, "docs/getting-started/INSTALL.md")) as f:
+    with open(os.path.join(ROOT, "docs/getting-started/INSTALL.md")) as f:
         return re.search(r"^    (apt install .*)", f.read(), re.M).group(1)
 
 
@@ -49,7 +44,7 @@ def build_packages(base):
     with open(env["CC"], "w") as f:
         f.write(COMPILER)
     os.chmod(env["CC"], 0o755)
-    done = subprocess.run([os.path.join(TOP, "dev"), "package", base], env=env,
+    done = subprocess.run([os.path.join(ROOT, "dev"), "package", base], env=env,
                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     expect_equal(done.returncode, 0, "status of ./dev package (%s)" % done.stdout)
     return glob.glob(os.path.join(base, "build-package", "*.deb"))
@@ -61,13 +56,7 @@ def check_manual(base, packages, pages):
         subprocess.run(["dpkg-deb", "-x", package, os.path.join(base, "unpacked")], check=True)
     installed = pathlib.Path(base, "unpacked/usr/share/doc/keelfs")
     for page in pages:
-        expect_equal((installed / page.relative_to(TOP)).read_bytes(), page.read_bytes(), page.name)
-
-
-def run(machine, command):
-    lines = machine.run("{ %s; } 2>&1 </dev/null; echo $?" % command)
-    expect(lines[-1] == "0", "%s: '%s' failed:\n%s" % (machine.name, command, "\n".join(lines)))
-    return lines[:-1]
+        expect_equal((installed / page.relative_to(ROOT)).read_bytes(), page.read_bytes(), page.name)
 
 
 def install(base, machine, packages, command):
@@ -76,41 +65,36 @@ def install(base, machine, packages, command):
         shutil.copy(package, home)
     with open(os.path.join(home, "apt.conf"), "w") as f:
         f.write(APT_CONFIG)
-    run(machine, "rm /usr/local/bin/keelfs && mkdir -p lists/partial cache/archives/partial")
-    run(machine, "APT_CONFIG=/root/apt.conf " + command)
-    unit = "\n".join(run(machine, "cat /lib/systemd/system/keelfs.service || cat /usr/lib/systemd/system/keelfs.service"))
-    expect_equal(re.findall(r"^ExecStart=(\S+) server$", unit, re.M), run(machine, "type -p keelfs"), "the unit's program")
-    run(machine, "id keelfs")
+    machine.check("rm /usr/local/bin/keelfs && mkdir -p lists/partial cache/archives/partial")
+    machine.check("APT_CONFIG=/root/apt.conf " + command)
+    unit = machine.check("cat /lib/systemd/system/keelfs.service || cat /usr/lib/systemd/system/keelfs.service")
+    expect_equal(re.findall(r"^ExecStart=(\S+) server$", unit, re.M),
+                 machine.check("type -p keelfs").split(), "the unit's program")
+    machine.check("id keelfs")
 
 
 @test(limit=900, needs=("ip", "unshare", "dpkg-buildpackage", "dh", "apt"))
 def installed_packages_make_a_member_and_a_cluster(base):
     rig.need_root("making machines")
     packages = build_packages(base)
-    check_manual(base, packages, pathlib.Path(TOP, "docs").rglob("*.md"))
-    ports.own_network()
-    operations_test.ip("link", "add", "hub", "up", "type", "bridge")
-    machines = [operations_test.Machine(base, number) for number in (1, 2, 3, 4)]
-    try:
+    check_manual(base, packages, pathlib.Path(ROOT, "docs").rglob("*.md"))
+    with host_copies(base, 4) as machines:
         *members, alone = machines
         install(base, alone, packages, command_of_the_manual())
         for member in members:  # dpkg is faster
             install(base, member, packages, "dpkg --force-unsafe-io --no-triggers -i keelfs*.deb")
-        expect_equal(run(alone, "systemctl start keelfs && echo 30s >/cluster/timeout && keelfs get /timeout")[:2],
+        expect_equal(alone.check("systemctl start keelfs && echo 30s >/cluster/timeout && keelfs get /timeout").splitlines()[:2],
                      ["/timeout", "30s"], "the key on a single member")
         for number, member in enumerate(members, 1):
             # The example in the installed settings, with this machine's name and address and without TLS.
-            run(member, r"sed -i -E '/^#ETCD_(NAME|INITIAL_CLUSTER|\w+_URLS)=/ { s/^#//; s/https:/http:/g; "
-                        r"/CLUSTER=/! s/(=n|10\.0\.0\.)1/\1%d/g }' /etc/default/keelfs" % number)
+            member.check(r"sed -i -E '/^#ETCD_(NAME|INITIAL_CLUSTER|\w+_URLS)=/ { s/^#//; s/https:/http:/g; "
+                         r"/CLUSTER=/! s/(=n|10\.0\.0\.)1/\1%d/g }' /etc/default/keelfs" % number)
             member.begin("systemctl start keelfs")
         for member in members:
             member.end()
-        run(members[0], "echo 60s >/cluster/timeout")
+        members[0].check("echo 60s >/cluster/timeout")
         for member in members:
-            expect_equal(run(member, "cat /cluster/timeout"), ["60s"], "the file on " + member.name)
-    finally:
-        for machine in machines:
-            machine.close()
+            expect_equal(member.check("cat /cluster/timeout"), "60s\n", "the file on " + member.name)
 
 
 if __name__ == "__main__":

@@ -10,27 +10,10 @@ import shutil
 import subprocess
 import sys
 
-from harness import rig, tap
+from harness import ROOT, rig, tap
+from harness.fake_systemctl import machine_with_systemd
 from harness.joined import machines
 from harness.tap import expect, expect_equal, test
-
-SOURCE = pathlib.Path(__file__).resolve().parents[4]
-
-# Knows the units that are installed, and records its other calls.
-SYSTEMCTL = """#!/bin/sh
-[ "$2" != cat ] || exec test -e "$KEELFS_ROOT/etc/systemd/system/$4"
-echo "$2" >>"$KEELFS_ROOT/calls"
-"""
-
-
-def machine_with_systemd():
-    m, = machines("n1")
-    for folder in "run/systemd/system", "sbin", "etc":
-        os.makedirs(os.path.join(m.root, folder))
-    m.write("systemctl", SYSTEMCTL)
-    os.chmod(m.root + "/systemctl", 0o755)
-    m.environment["PATH"] = m.root + ":" + os.environ["PATH"]
-    return m, pathlib.Path(m.root)
 
 
 def files_below(root):
@@ -164,7 +147,7 @@ def uninstalling_without_systemd_refuses_a_member(_):
 
 def unpack_archive(m):
     """Makes the machine run the program from a tree like the release archive's."""
-    sys.path.insert(0, str(SOURCE / "packaging"))
+    sys.path.insert(0, str(pathlib.Path(ROOT, "packaging")))
     import dist
     tree = pathlib.Path(m.root, "archive")
     dist.write_manual(tree, rig.keelfs())
@@ -220,7 +203,7 @@ def an_upgrade_installs_only_the_pages_of_its_archive(_):
     (docs / "private").touch(0o600)
     (docs / "link").symlink_to(root / "systemctl")
     m.run("install")
-    expect_equal(sorted(os.listdir(installed)), sorted(os.listdir(SOURCE / "docs")))
+    expect_equal(sorted(os.listdir(installed)), sorted(os.listdir(pathlib.Path(ROOT, "docs"))))
     expect_equal((installed / "README.md").read_text(), (docs / "README.md").read_text())
 
 

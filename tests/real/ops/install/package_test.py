@@ -3,86 +3,32 @@
 """The Debian packages on machines of their own: installed, made a cluster, upgraded from the
 last release, given certificates, a member replaced, and removed.
 
-tests/release/debian prepares the machines' Debian, and builds the packages in it. KEELFS_DEBIAN names its
-directory, such as build-try/trixie."""
+It takes the variable of harness/packages.py."""
 
-import glob
 import os
-import pathlib
 import re
-import shutil
-import subprocess
-import sys
 
-from harness import certs, machines, release, rig, tap
+from harness import ROOT, certs, packages, tap
+from harness.fleet import Fleet
+from harness.packages import current_packages, previous_packages
 from harness.tap import expect, expect_equal, test
+from torture.wires import Wires
 
-sys.path.append(os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../../torture"))
-import wires  # noqa: E402
-
-TOP = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../../..")
-DEBIAN = os.path.realpath(os.environ.get("KEELFS_DEBIAN", ""))
-LOWER, PACKAGES = "{0}.layer/upper:{0}".format(DEBIAN), DEBIAN + ".layer/out"
 MEMBERS = 3
 KEYS = "ETCD_%sCERT_FILE=/etc/keelfs/member.crt\nETCD_%sKEY_FILE=/etc/keelfs/member.key\n" \
        "ETCD_%sTRUSTED_CA_FILE=/etc/keelfs/ca.crt\n"
 TLS = KEYS % (("",) * 3) + KEYS % (("PEER_",) * 3)
 
 
-def previous_packages(base, packages, version=release.PREVIOUS):
-    """Puts an earlier release's program, units and scripts into the current packages."""
-    commit = release.COMMITS[version]
-    binary = release.build(version, cache=PACKAGES + "/released")
-
-    def released(name):
-        return subprocess.check_output([*release.GIT, "show", "%s:packaging/%s" % (commit, name)], text=True)
-
-    listed = subprocess.check_output([*release.GIT, "ls-tree", "-r", "--name-only", commit + ":packaging"], text=True).split()
-    sources = {os.path.basename(name).removesuffix(".in"): name for name in listed}
-    for package, name in zip(packages, ("keelfs", "keelfs-server")):
-        tree = pathlib.Path(base, "previous-" + name)
-        subprocess.run(["dpkg-deb", "-R", package, tree], check=True)
-        if name == "keelfs":
-            for helper in ("share", "leader"):  # only earlier releases have them
-                (tree / "usr/lib/keelfs" / helper).touch(0o755)
-            (tree / "usr/lib/systemd/system/keelfs-reload@.path").touch()
-        for path in [*tree.glob("usr/lib/systemd/system/*"), *tree.glob("usr/lib/keelfs/*"), tree / "DEBIAN/md5sums"]:
-            if path.name in sources:
-                text = released(sources[path.name])
-                path.write_text(text.replace("@bindir@", "/usr/bin").replace("@helperdir@", "/usr/lib/keelfs"))
-            else:
-                path.unlink()
-        for script in ("postinst", "prerm", "postrm"):
-            (tree / "DEBIAN" / script).write_text(released("debian/%s.%s" % (name, script)))
-        control = tree / "DEBIAN/control"
-        control.write_text(re.sub(r"(^Version: |keelfs \((?:>=|<<) )[^+]+", r"\g<1>" + version, control.read_text(), flags=re.M))
-        if name == "keelfs":
-            shutil.copy(binary, tree / "usr/bin/keelfs")
-        subprocess.run(["dpkg-deb", "-Znone", "-b", tree, "%s.deb" % tree], check=True, stdout=subprocess.DEVNULL)
-        yield "%s.deb" % tree
-
-
-def copy_packages(m, *patterns):
-    for pattern in patterns:
-        for path in glob.glob(os.path.join(PACKAGES, pattern)):
-            with open(path, "rb") as f:
-                m.put("/tmp/new/" + os.path.basename(path), f.read())
-
-
-def install(m, *patterns):
-    copy_packages(m, *patterns)
-    return m.run("dpkg -i /tmp/new/*.deb && rm -r /tmp/new", say=True)
-
-
 def client_urls(number, scheme):
-    address = "%s://%s:2379" % (scheme, wires.Wires.address(number))
+    address = "%s://%s:2379" % (scheme, Wires.address(number))
     return "ETCD_ADVERTISE_CLIENT_URLS=%s\nETCD_LISTEN_CLIENT_URLS=%s,http://localhost:2379\n" % (address, address)
 
 
 def settings(number, peers="http", more=""):
     """The file that an administrator writes."""
-    peer = "%s://%s:2380" % (peers, wires.Wires.address(number))
-    cluster = ",".join("n%d=http://%s:2380" % (n, wires.Wires.address(n)) for n in range(1, MEMBERS + 1))
+    peer = "%s://%s:2380" % (peers, Wires.address(number))
+    cluster = ",".join("n%d=http://%s:2380" % (n, Wires.address(n)) for n in range(1, MEMBERS + 1))
     return ("ETCD_NAME=n%d\nETCD_INITIAL_CLUSTER=%s\nETCD_INITIAL_ADVERTISE_PEER_URLS=%s\nETCD_LISTEN_PEER_URLS=%s\n"
             % (number, cluster, peer, peer)) + client_urls(number, peers) + more
 
@@ -113,7 +59,7 @@ def members(m):
 
 
 def one_alone(m):
-    install(m, "keelfs_*", "keelfs-server_*")
+    m.install_packages(current_packages())
     expect_equal(m.run("systemctl is-active keelfs", any_status=True).strip(), "inactive", "the service nobody wanted")
     for page, word in (("keelfs", "snapshot save"), ("keelfs-server", "--data-dir")):
         expect(word in m.run("man %s | cat" % page), "man %s does not answer" % page)
@@ -128,7 +74,7 @@ def mounted_for_all(m):
 
 def only_mounts(m, page):
     """Mounts with the /etc/fstab line from that page."""
-    with open(os.path.join(TOP, page)) as f:
+    with open(os.path.join(ROOT, page)) as f:
         line = re.search(r"^    (.* fuse\.keelfs .*\n)", f.read(), re.M).group(1)
     m.put("/etc/fstab", line.replace("10.0.0.", "10.77.0."))
     m.run("mkdir /cluster && mount /cluster", say=True)
@@ -155,7 +101,7 @@ def reloaded(m):
 def to_tls(authority, ms):
     """As docs/operations/MANUAL-SETUP.md says: certificates first, then one address after the other."""
     for n, m in enumerate(ms, 1):
-        pair = authority.pair(m.name, hosts=(wires.Wires.address(n), "127.0.0.1", "localhost"))
+        pair = authority.pair(m.name, hosts=(Wires.address(n), "127.0.0.1", "localhost"))
         for name, path in (("ca.crt", authority.file), ("member.crt", pair.cert_file), ("member.key", pair.key_file)):
             with open(path, "rb") as f:
                 m.put("/etc/keelfs/" + name, f.read())
@@ -163,7 +109,7 @@ def to_tls(authority, ms):
     for n, m in enumerate(ms[:MEMBERS], 1):
         configure(m, settings(n, more=TLS))
     for n, m in enumerate(ms[:MEMBERS], 1):
-        m.run("keelfs member update %s --peer-urls=https://%s:2380" % (members(m)[m.name], wires.Wires.address(n)),
+        m.run("keelfs member update %s --peer-urls=https://%s:2380" % (members(m)[m.name], Wires.address(n)),
               say=True)
         configure(m, settings(n, "https", TLS))
 
@@ -175,7 +121,7 @@ def replaced(there, gone, new):
                    "the removal of a member", pause=1)
     tap.wait_until(lambda: gone.run("systemctl is-active keelfs", any_status=True).strip() == "inactive", 30,
                    "the end of the member that was removed", pause=0.3)
-    address = "https://%s:2380" % wires.Wires.address(4)
+    address = "https://%s:2380" % Wires.address(4)
     said = there.run("keelfs member add %s --peer-urls=%s" % (new.name, address), say=True)
     lines = "".join(re.findall(r"^ETCD_.*\n", said, re.M))
     new.put("/etc/default/keelfs", lines + "ETCD_LISTEN_PEER_URLS=%s\n" % address + TLS)
@@ -204,8 +150,7 @@ def story(base, ms, fstab_page):
     old = ms[2]
     for m in (ms[0], ms[1], ms[3]):
         one_alone(m)
-    current = [glob.glob(os.path.join(PACKAGES, name + "_*.deb"))[0] for name in ("keelfs", "keelfs-server")]
-    install(old, *previous_packages(base, current))
+    old.install_packages(previous_packages(base))
     for n, m in enumerate(ms[:MEMBERS], 1):
         m.put("/etc/default/keelfs", settings(n))
         m.run("systemctl enable keelfs && systemctl start --no-block keelfs", say=True)
@@ -214,7 +159,7 @@ def story(base, ms, fstab_page):
     ms[0].run("mkdir /cluster/config && echo 30s >/cluster/config/timeout", say=True)
     mounted_for_all(ms[0])
     mounted_for_all(old)
-    install(old, "keelfs_*", "keelfs-server_*")
+    old.install_packages(current_packages())
     wait_ready(old)
     mounted_for_all(old)
     only_mounts(ms[3], fstab_page)
@@ -229,21 +174,9 @@ def story(base, ms, fstab_page):
 
 @test(limit=1500, needs=("ip", "nsenter", "unshare"))
 def packages_make_a_cluster(base):
-    net = wires.Wires(MEMBERS + 1)
-    tap.AT_END.insert(0, net.close)
-    ms = []
-    tap.AT_END.insert(0, lambda: [m.close() for m in ms])
-    for n in range(1, MEMBERS + 2):
-        ms.append(machines.Machine(base, LOWER, "n%d" % n, net.wrap(n)))
+    ms = Fleet(packages.system(base), "n1", "n2", "n3", "n4")
     story(base, ms, "docs/guides/REMOTE.md")
 
 
-def main(description):
-    if not os.path.isdir(PACKAGES):
-        tap.skip_all("KEELFS_DEBIAN names no system for the machines: tests/release/debian makes one")
-    os.environ["KEELFS"] = PACKAGES + "/unpacked/usr/bin/keelfs"
-    tap.main(description, lambda options: rig.NoNode())
-
-
 if __name__ == "__main__":
-    main(__doc__)
+    packages.main(__doc__)

@@ -2,7 +2,7 @@
 # test: "provision" tier=systemd seconds=600
 """The Ansible play and the cloud-init file of examples/provision, from the packages under a real systemd.
 
-It takes the same variables as package_test.py. cloud-init itself is not run, because it would look
+It takes the variable of harness/packages.py. cloud-init itself is not run, because it would look
 for a metadata service: the test writes the files and runs the script."""
 
 import os
@@ -11,15 +11,12 @@ import re
 import shutil
 import subprocess
 
-import package_test
-from harness import machines, tap
+from harness import ROOT, packages, tap
+from harness.fleet import Fleet
+from harness.packages import current_packages
 from harness.tap import expect, expect_equal, test
-from package_test import install, wires
-from systemd_test import boot, eventually, say
 
-tap.TESTS.clear()  # those of the imported programs
-
-EXAMPLES = pathlib.Path(package_test.TOP, "examples", "provision")
+EXAMPLES = pathlib.Path(ROOT, "examples", "provision")
 # Takes the place of ssh: the last two arguments are the host and the command.
 SSH = """#!/bin/bash
 exec nsenter --target "$(cat "$(dirname "$0")/${*: -2:1}.pid")" --mount --uts --ipc --net --pid --cgroup --root --wd \\
@@ -48,12 +45,12 @@ def run_the_play(here, n1, n2, n3, web1):
         (here / (m.name + ".pid")).write_text(m.first)
     expect(all(play(here).values()), "the first run skipped a host")
     expect_equal((here / "keelfs-recovery-key").stat().st_mode & 0o777, 0o600)
-    say(web1, "echo app >/cluster/a")
-    say(n3, "grep app /cluster/app/a && mkdir /cluster/new && echo new >/cluster/new/a")
+    web1.say("echo app >/cluster/a")
+    n3.say("grep app /cluster/app/a && mkdir /cluster/new && echo new >/cluster/new/a")
     expect_equal(play(here), {"n1": 0, "n2": 0, "n3": 0, "web1": 0}, "changes of the second run")
     (here / "inventory.ini").write_text((here / "inventory.ini").read_text().replace("/app/", "/new/"))
     expect_equal(play(here), {"n1": 0, "n2": 0, "n3": 0, "web1": 1}, "changes after an edit of the inventory")
-    eventually(web1, "grep new /cluster/a")
+    web1.eventually("grep new /cluster/a")
 
 
 def boot_from_user_data(n1, auto):
@@ -65,34 +62,30 @@ def boot_from_user_data(n1, auto):
         auto.put(file["path"], file["content"])
         auto.run("chmod %s %s" % (file["permissions"], file["path"]))
     script = "/var/lib/cloud/scripts/per-boot/keelfs"
-    say(auto, script, "Joined")
-    say(auto, script, "already joined")
-    say(n1, "keelfs cert issue ci /root/ci --deploy nginx && cp -a /etc/nginx /root/nginx && touch /root/nginx/marker")
+    auto.say(script, "Joined")
+    auto.say(script, "already joined")
+    n1.say("keelfs cert issue ci /root/ci --deploy nginx && cp -a /etc/nginx /root/nginx && touch /root/nginx/marker")
     deploy = ('cd /root && keelfs deploy nginx nginx --wait 1s --endpoints "$(cat ci/endpoints)" --cacert ci/ca.crt '
               '--cert ci/client.crt --key ci/client.key')
-    eventually(n1, "keelfs deploy nginx --status | grep auto")
-    say(n1, deploy, "to 1 machine")
+    n1.eventually("keelfs deploy nginx --status | grep auto")
+    n1.say(deploy, "to 1 machine")
     auto.close()
-    eventually(n1, "! keelfs machine list | grep auto && ! keelfs deploy nginx --status | grep auto && keelfs status")
-    boot(auto)
-    say(auto, script, "Joined")
-    eventually(n1, "keelfs deploy nginx --status | grep auto")
-    say(n1, "touch /root/nginx/second && " + deploy, "to 1 machine")
-    say(auto, "ls /etc/nginx/marker /etc/nginx/second")
+    n1.eventually("! keelfs machine list | grep auto && ! keelfs deploy nginx --status | grep auto && keelfs status")
+    auto.boot()
+    auto.say(script, "Joined")
+    n1.eventually("keelfs deploy nginx --status | grep auto")
+    n1.say("touch /root/nginx/second && " + deploy, "to 1 machine")
+    auto.say("ls /etc/nginx/marker /etc/nginx/second")
 
 
 @test(limit=900, needs=("ip", "nsenter", "unshare", "ansible-playbook"))
 def the_play_and_the_user_data_set_machines_up(base):
-    net = wires.Wires(5)
-    tap.AT_END.insert(0, net.close)
-    ms = []
-    tap.AT_END.insert(0, lambda: [m.close() for m in ms])
-    for number, name in enumerate(("n1", "n2", "n3", "web1", "auto"), 1):
-        ms.append(machines.Machine(base, package_test.LOWER, name, net.wrap(number)))
-        install(ms[-1], "keelfs_*", *(["keelfs-server_*"] if number <= 3 else []))
+    ms = Fleet(packages.system(base), "n1", "n2", "n3", "web1", "auto")
+    for m in ms:
+        m.install_packages(current_packages()[:1] if m.name == "auto" else current_packages())
     run_the_play(pathlib.Path(base, "controller"), *ms[:4])
     boot_from_user_data(ms[0], ms[4])
 
 
 if __name__ == "__main__":
-    package_test.main(__doc__)
+    packages.main(__doc__)

@@ -3,22 +3,14 @@
 """The transcripts of the tutorial, the README and the guide to sharing, under a real systemd and with Debian's nginx
 and Redis. The machines need what tests/catalogue/README.md says. GUIDE=1 prints the transcript."""
 
-import contextlib
-import os
-import pathlib
-import sys
 import types
 
-from harness import ROOT, machines, rig, tap
-from dist_test import entered, make_network
-from operations_test import run_page
-
-sys.path.append(os.path.join(ROOT, "tests/catalogue"))
-import fleet  # noqa: E402
-import machine_disk  # noqa: E402
-from system_image import Image  # noqa: E402
-
-tap.TESTS.clear()  # those of the imported files
+from harness import rig, tap
+from harness.fleet import Fleet
+from harness.shells import ManualWires, shells_on
+from harness.system_image import Image
+from harness.systems import ServiceSystem
+from harness.transcripts import run_page
 
 SERVICES = types.SimpleNamespace(title="tutorial", packages="nginx redis-server", script="prepare() { :; }; edit() { :; }\n")
 
@@ -26,22 +18,10 @@ SERVICES = types.SimpleNamespace(title="tutorial", packages="nginx redis-server"
 def follow(*pages, is_installed=False):
     image = Image()
     image.provide([SERVICES])
-    with contextlib.ExitStack() as stack:
-        tap.AT_END.insert(0, stack.close)
-        make_network()
-        place = fleet.private_directory(stack)
-        program = machine_disk.pack_program(rig.keelfs(), place + "/program")
-        pathlib.Path(program, "root").mkdir()
-        os.rename(program + "/keelfs", program + "/root/keelfs")
-        shells = {}
-        for number in 1, 2, 3:
-            layer = image.layer(SERVICES, number)
-            disk = machine_disk.make("%s/disk%d" % (place, number), SERVICES, layer, image.base, 0, 0)
-            m = machines.Machine(place, "%s:%s:%s" % (program, layer, image.base), "n%d" % number,
-                                 ("unshare", "--net", *fleet.CONFINE), disk)
-            stack.callback(m.close)
-            shells[m.name] = stack.enter_context(contextlib.closing(entered(number, m)))
+    with Fleet(ServiceSystem(image, SERVICES, rig.keelfs()), "n1", "n2", "n3", network=ManualWires) as fleet:
+        shells = shells_on(fleet)
         for shell in shells.values():
+            shell.check("mv /keelfs /root")
             shell.wait("systemctl is-active nginx && systemctl is-active redis-server")
             if is_installed:
                 shell.run("/root/keelfs install")

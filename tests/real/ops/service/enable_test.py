@@ -1,6 +1,6 @@
 #!/usr/bin/env -S PYTHONPATH=tests python3
 # test: "real enable" tier=ci seconds=2400 online uninstrumented
-"""`keelfs enable`, `disable` and `uninstall` under a real systemd, with the stand-in service of share_site.py. The
+"""`keelfs enable`, `disable` and `uninstall` under a real systemd, with the stand-in service of harness/stand_in.py. The
 machines need what tests/catalogue/README.md says."""
 
 import json
@@ -8,8 +8,8 @@ import re
 import shlex
 
 from harness import rig, tap
+from harness.stand_in import cluster, runs
 from harness.tap import expect, expect_equal, test
-from share_site import cluster
 
 in_the_soak = test(limit=600, soak="boots machines, and waits for failures")
 
@@ -88,7 +88,7 @@ def a_failed_rendering_reloads_the_earlier_file(_):
         m.say("mkdir /cluster/conf && keelfs put /conf/a typo")
         fails_without_a_trace(m, "keelfs enable rendering pool /conf/ --to /etc/app/conf --each {value} "
                               "--reload 'systemctl restart app'", "--reload failed.*as it was before")
-        m.runs("local")
+        runs(m, "local")
 
 
 @in_the_soak

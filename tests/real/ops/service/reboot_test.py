@@ -9,29 +9,23 @@ import re
 import subprocess
 import threading
 
-from harness import ROOT, machines, rig, tap
+from harness import ROOT, rig, tap
+from harness.fleet import Fleet
+from harness.reboot_example import BOOT_ID, REQUEST, SETTLE, turn_is_released
+from harness.systems import Debian, minimal_debian
 from harness.tap import expect, expect_equal, test
-from package_test import wires
-from systemd_test import eventually, invitation, say
-
-tap.TESTS.clear()  # those of the imported files
+from torture import wires
+from torture.wires import Wires
 
 EXAMPLE = pathlib.Path(ROOT, "examples/reboot")
-SETTLE = 5
-REQUEST = "touch /run/reboot-required"
 with_machines = test(limit=600, needs=("ip", "nft", "nsenter", "tc"), soak="boots machines")
-
-# The machines share a kernel, so each boot needs an ID of its own.
-BOOT_ID = """[Service]
-ExecStartPre=sh -c 'test -e /run/id || { cd /proc/sys/kernel/random; cat uuid >/run/id; mount --bind /run/id boot_id; }'
-"""
 
 
 def debian():
     rig.need_root("making machines")
-    return machines.debian(os.path.realpath(pathlib.Path(rig.keelfs()).parents[1] / "plain-reboot"),
-                           platform.freedesktop_os_release()["VERSION_CODENAME"],
-                           "systemd-sysv,dbus,jq,unattended-upgrades")
+    return minimal_debian(os.path.realpath(pathlib.Path(rig.keelfs()).parents[1] / "plain-reboot"),
+                          platform.freedesktop_os_release()["VERSION_CODENAME"],
+                          "systemd-sysv,dbus,jq,unattended-upgrades")
 
 
 def wait_for_setting(m, name):
@@ -40,29 +34,17 @@ def wait_for_setting(m, name):
     tap.wait_until(lambda: name + "=" in m.run(environment, any_status=True), 60, "the new " + name, pause=0.5)
 
 
-class Site:
+class RollingReboot:
     """A cluster whose machines run the example. A machine that reboots stays off until the test boots it."""
 
     def __init__(self, base, members, others=0):
-        lower = debian()
-        self.net = wires.Wires(members + others)
-        self.machines = []
-        tap.AT_END.insert(0, self.close)
-        for number in range(1, members + others + 1):
-            self.machines.append(machines.Machine(base, lower, "n%d" % number, self.net.wrap(number)))
-            install(self.machines[-1])
-        output = self.machines[0].run("keelfs init")
-        self.recovery_key = re.search(r"keelfs-recovery-\w+", output)[0]
-        for m, command in zip(self.machines[1:members], re.findall(r"keelfs join .*", output)):
-            m.run(command)
-
-    def close(self):
-        for m in self.machines:
-            m.close()
-        self.net.close()
+        self.fleet = Fleet(Debian(base, debian()), *("n%d" % n for n in range(1, members + others + 1)))
+        for m in self.fleet:
+            add_example(m)
+        self.fleet.form_cluster(members)
 
     def off(self):
-        return [m for m in self.machines if m.process.poll() is not None]
+        return [m for m in self.fleet if not m.is_on()]
 
     def expect_off(self, *wanted):
         """Waits for these machines to shut down, and then long enough for any other to follow."""
@@ -71,7 +53,7 @@ class Site:
         expect_equal([m.name for m in self.off()], [m.name for m in wanted], "the machines that are off")
 
 
-def install(m):
+def add_example(m):
     for library in re.findall(r"=> (/\S+)", subprocess.check_output(["ldd", rig.keelfs()], text=True)):
         if not os.path.lexists("/proc/%s/root%s" % (m.first, library)):
             m.put(library, pathlib.Path(library).read_bytes())
@@ -89,20 +71,10 @@ def configure(m, *lines):
 
 def reports(m, text):
     try:
-        eventually(m, "systemctl show -P StatusText keelfs-reboot | grep -E '%s'" % text)
+        m.eventually("systemctl show -P StatusText keelfs-reboot | grep -E '%s'" % text)
     except Exception:
         tap.note(m.run("journalctl -o cat -n 20 -u keelfs-reboot", any_status=True))
         raise
-
-
-def boot(m):
-    m.close()
-    m.boot()
-    tap.note("(%s boots)" % m.name)
-
-
-def turn_is_released(m):
-    eventually(m, "keelfs get /reboot/turn -w json | jq -en 'input | .kvs == null'")
 
 
 class Writer(threading.Thread):
@@ -112,7 +84,7 @@ class Writer(threading.Thread):
         super().__init__(daemon=True)
         member.run("keelfs cert issue root /root/certs")
         self.command = [rig.keelfs(), "put", "/written", "1", "--dial-timeout=%gs" % (2 * tap.SLOW),
-                        "--endpoints=" + ",".join("https://%s:2379" % wires.Wires.address(n) for n in (1, 2, 3))]
+                        "--endpoints=" + ",".join("https://%s:2379" % Wires.address(n) for n in (1, 2, 3))]
         for flag, name in ("cacert", "ca.crt"), ("cert", "client.crt"), ("key", "client.key"):
             pathlib.Path(base, name).write_text(member.run("cat /root/certs/" + name))
             self.command.append("--%s=%s/%s" % (flag, base, name))
@@ -133,181 +105,181 @@ class Writer(threading.Thread):
 
 @with_machines
 def four_machines_ask_at_once_and_no_write_fails(base):
-    site = Site(base, 3, 1)
-    n1, n2, n3, web = site.machines
+    reboots = RollingReboot(base, 3, 1)
+    n1, n2, n3, web = reboots.fleet
     n1.run("mkdir /cluster/app")
-    web.run(invitation(n1, " --mount-only --prefix /app/"))
+    web.run(n1.invitation(" --mount-only --prefix /app/"))
     reports(web, "add the prefix /reboot/")
-    say(n1, "keelfs machine set n4 --prefix /app/ --prefix /reboot/ && mkdir -p /cluster/reboot && touch /cluster/reboot/pause")
+    n1.say("keelfs machine set n4 --prefix /app/ --prefix /reboot/ && mkdir -p /cluster/reboot && touch /cluster/reboot/pause")
     configure(web, "NOT_A_STANDBY=yes")
-    say(n1, "/etc/kernel/postinst.d/unattended-upgrades")
+    n1.say("/etc/kernel/postinst.d/unattended-upgrades")
     for m in n2, n3, web:
         m.run(REQUEST)
-    for m in site.machines:
+    for m in reboots.fleet:
         reports(m, "paused")
     writer, rebooted = Writer(base, n1), []
-    say(n1, "rm /cluster/reboot/pause")
-    for _ in site.machines:
-        m = tap.wait_until(site.off, 120, "the next reboot", pause=0.2)[0]
-        site.expect_off(m)
-        say(n2 if m is n1 else n1, "cat /cluster/reboot/turn", m.name + " since")
+    n1.say("rm /cluster/reboot/pause")
+    for _ in reboots.fleet:
+        m = tap.wait_until(reboots.off, 120, "the next reboot", pause=0.2)[0]
+        reboots.expect_off(m)
+        (n2 if m is n1 else n1).say("cat /cluster/reboot/turn", m.name + " since")
         rebooted.append(m.name)
-        boot(m)
+        m.power_cycle()
     turn_is_released(n1)
-    site.expect_off()
+    reboots.expect_off()
     writer.expect_no_failure()
     expect_equal(sorted(rebooted), ["n1", "n2", "n3", "n4"])
 
 
 @with_machines
 def a_machine_that_is_unhealthy_or_never_returns_keeps_the_turn(base):
-    site = Site(base, 3)
-    n1, n2, n3 = site.machines
+    reboots = RollingReboot(base, 3)
+    n1, n2, n3 = reboots.fleet
     before = n1.run("mkdir /cluster/reboot && cat /cluster/.keelfs/revision").strip()
     configure(n3, "HEALTH=test -e /run/healthy")
     wait_for_setting(n3, "HEALTH")
     n3.run(REQUEST)
     reports(n3, "HEALTH fails")
     n3.run("touch /run/healthy")
-    site.expect_off(n3)
+    reboots.expect_off(n3)
     n2.run(REQUEST)
-    boot(n3)
-    eventually(n1, "grep 'n3 since .*: back, but HEALTH fails' /cluster/reboot/turn")
+    n3.power_cycle()
+    n1.eventually("grep 'n3 since .*: back, but HEALTH fails' /cluster/reboot/turn")
 
     tap.note("=== undo, revert and a power cut leave the turn alone")
     for command in "undo /cluster $(cat /cluster/.keelfs/revision) --yes", "revert /cluster --to " + before:
-        say(n1, "touch /cluster/mistake && keelfs %s && test ! -e /cluster/mistake" % command)
-        say(n1, "cat /cluster/reboot/turn", "n3 since")
-    boot(n3)
+        n1.say("touch /cluster/mistake && keelfs %s && test ! -e /cluster/mistake" % command)
+        n1.say("cat /cluster/reboot/turn", "n3 since")
+    n3.power_cycle()
     reports(n3, "back, but HEALTH fails")
     reports(n2, "the turn is taken: n3")
-    site.expect_off()
+    reboots.expect_off()
 
     tap.note("=== n3 recovers, and n2 never returns")
     n3.run("touch /run/healthy")
-    site.expect_off(n2)
+    reboots.expect_off(n2)
     n1.run(REQUEST)
     reports(n1, "the turn is taken: n2")
-    say(n1, "rm /cluster/reboot/turn")
+    n1.say("rm /cluster/reboot/turn")
     reports(n1, "not all members are up .n2")
-    say(n1, "keelfs machine remove n2")
+    n1.say("keelfs machine remove n2")
     reports(n1, "ALLOW_OUTAGE=yes")
-    site.expect_off(n2)
+    reboots.expect_off(n2)
 
     tap.note("=== two members that accept the outage")
     configure(n1, "ALLOW_OUTAGE=yes")
-    site.expect_off(n1, n2)
-    boot(n1)
+    reboots.expect_off(n1, n2)
+    n1.power_cycle()
     turn_is_released(n3)
 
 
 @with_machines
 def a_member_waits_for_a_quorum_and_for_a_member_on_a_slow_link(base):
-    site = Site(base, 3)
-    n1, n2, n3 = site.machines
+    reboots = RollingReboot(base, 3)
+    n1, n2, n3 = reboots.fleet
     n3.shut_down()
     n1.run("head -c 20M /dev/urandom | split -b 500K - /cluster/data")
     n2.shut_down()
     n1.run(REQUEST)
     reports(n1, "cannot read /reboot/turn")
-    boot(n2)
+    n2.power_cycle()
     reports(n1, "not all members are up .n3")
     wires.run("tc", "qdisc", "add", "dev", "to3", "root", "tbf", "rate", "1mbit", "burst", "16k", "latency", "100ms")
-    boot(n3)
+    n3.power_cycle()
     reports(n1, "n3: behind")
-    site.expect_off()
+    reboots.expect_off()
     wires.run("tc", "qdisc", "del", "dev", "to3", "root")
-    site.expect_off(n1)
-    say(n3, "echo 1 >/cluster/after")
+    reboots.expect_off(n1)
+    n3.say("echo 1 >/cluster/after")
 
 
 @with_machines
 def the_leader_waits_while_the_other_two_cannot_reach_each_other(base):
-    site = Site(base, 3)
-    n1 = site.machines[0]
+    reboots = RollingReboot(base, 3)
+    n1 = reboots.fleet[0]
     for one, other in (2, 3), (3, 2):
-        site.net.filter(one, [site.net.from_node(other)])
-    eventually(n1, "keelfs status -w json | grep -q link_blocked")
+        reboots.fleet.net.filter(one, [reboots.fleet.net.from_node(other)])
+    n1.eventually("keelfs status -w json | grep -q link_blocked")
     n1.run(REQUEST)
     reports(n1, "cannot connect to n[23]")
-    site.expect_off()
+    reboots.expect_off()
     reports(n1, "cannot connect to n[23]")
-    site.net.heal()
-    site.expect_off(n1)
+    reboots.fleet.net.heal()
+    reboots.expect_off(n1)
 
 
 @with_machines
 def a_machine_of_the_same_name_leaves_the_turn_alone(base):
-    site = Site(base, 1, 2)
-    n1, first, second = site.machines
+    reboots = RollingReboot(base, 1, 2)
+    n1, first, second = reboots.fleet
     for m in first, second:
-        m.run(invitation(n1, " --mount-only").replace("keelfs join", "keelfs join --name web"))
+        m.run(n1.invitation(" --mount-only").replace("keelfs join", "keelfs join --name web"))
     configure(first, "TZ=GMT0", "WINDOW=*:*")  # in this zone, systemd prints no time in UTC
     wait_for_setting(first, "WINDOW")
     first.run(REQUEST)
-    site.expect_off(first)
+    reboots.expect_off(first)
     second.run(REQUEST)
     reports(second, "the turn is taken: web")
-    site.expect_off(first)
+    reboots.expect_off(first)
 
     tap.note("=== the recipe's alert counts from the start of the turn, not from its last write")
     alert = re.search(r"keelfs get /reboot/turn .*", pathlib.Path(ROOT, "docs/guides/RECIPES.md").read_text())[0]
     expect_equal(n1.run(alert), "")
     n1.run("""sed -i "s/since .* UTC/since $(date -ud '-31 min' '+%F %T') UTC/" /cluster/reboot/turn""")
-    say(n1, alert, "web since")
-    boot(first)
-    site.expect_off(second)
+    n1.say(alert, "web since")
+    first.power_cycle()
+    reboots.expect_off(second)
 
 
 @with_machines
 def a_standby_is_not_promoted(base):
-    site = Site(base, 1, 2)
-    standby, web, source = site.machines
+    reboots = RollingReboot(base, 1, 2)
+    standby, web, source = reboots.fleet
     source.run("systemd-run -q keelfs server --data-dir /var/source --listen-client-urls {0} --advertise-client-urls {0}".format(
-        "http://%s:2379" % wires.Wires.address(3)))
-    endpoints = "--endpoints http://%s:2379" % wires.Wires.address(3)
-    eventually(source, "keelfs put /a 1 " + endpoints)
-    web.run(invitation(standby, " --mount-only"))
+        "http://%s:2379" % Wires.address(3)))
+    endpoints = "--endpoints http://%s:2379" % Wires.address(3)
+    source.eventually("keelfs put /a 1 " + endpoints)
+    web.run(standby.invitation(" --mount-only"))
     standby.run("keelfs cert issue root /root/certs")
     for name in "ca.crt", "client.crt", "client.key":
         source.put("/" + name, standby.run("cat /root/certs/" + name))
     source.run("systemd-run -q keelfs make-mirror --standby --prefix / %s --dest-cacert /ca.crt --dest-cert /client.crt "
-               "--dest-key /client.key https://%s:2379" % (endpoints, wires.Wires.address(1)))
-    eventually(standby, "cat /cluster/a")
+               "--dest-key /client.key https://%s:2379" % (endpoints, Wires.address(1)))
+    standby.eventually("cat /cluster/a")
     configure(standby, "ALLOW_OUTAGE=yes")
     for m in standby, web:
         m.run(REQUEST)
         reports(m, "this cluster is a standby, which")
     standby.run("keelfs machine set n2 --prefix /reboot/")
-    eventually(web, "grep prefix=/reboot/ /etc/keelfs/mount.env")
+    web.eventually("grep prefix=/reboot/ /etc/keelfs/mount.env")
     reports(web, "set NOT_A_STANDBY=yes")
     web.run("echo KEELFS_MOUNT_OPTIONS=prefix=/reboot/,ro >>/etc/keelfs/mount.env")
     configure(web, "NOT_A_STANDBY=yes")
     reports(web, "has the option ro")
-    site.expect_off()
+    reboots.expect_off()
     source.run("keelfs put /b 1 " + endpoints)
-    eventually(standby, "cat /cluster/b && keelfs standby status --prefix / | grep ^standby:")
-    say(standby, "keelfs standby promote --prefix /")
-    site.expect_off(standby)
+    standby.eventually("cat /cluster/b && keelfs standby status --prefix / | grep ^standby:")
+    standby.say("keelfs standby promote --prefix /")
+    reboots.expect_off(standby)
 
 
 @with_machines
 def settings_that_are_written_during_the_start_apply(base):
-    site = Site(base, 1)
-    n1, = site.machines
+    reboots = RollingReboot(base, 1)
+    n1, = reboots.fleet
     configure(n1, "ALLOW_OUTAGE=yes")
     n1.put("/root/new.env", "ALLOW_OUTAGE=yes\nWINDOW=never\n")
     n1.put("/etc/systemd/system/keelfs-reboot.service.d/edit.conf",
            "[Service]\nExecStart=\nExecStart=sh -c 'cp /root/new.env /etc/keelfs/reboot.env; exec keelfs-reboot'\n")
     n1.run("systemctl daemon-reload && systemctl restart keelfs-reboot && " + REQUEST)
     reports(n1, "outside the window")
-    site.expect_off()
+    reboots.expect_off()
 
 
 @with_machines
 def a_window_that_has_passed_or_was_skipped_stays_closed(base):
-    site = Site(base, 1)
-    n1, = site.machines
+    reboots = RollingReboot(base, 1)
+    n1, = reboots.fleet
     for line, reason in (("export WINDOW=never", "skipped WINDOW"), ("WINDOW=2020-01-01 02:*", "has passed"),
                          ("WINDOW=never\nexport WINDOW", "outside the window"),
                          ("export TZ=UTC\nexport HEALTH=false", "skipped HEALTH"), ("\ufeffWINDOW=never", "skipped WINDOW")):
@@ -315,36 +287,36 @@ def a_window_that_has_passed_or_was_skipped_stays_closed(base):
         n1.run("systemctl restart keelfs-reboot && " + REQUEST)
         reports(n1, reason)
     n1.run("touch /run/keelfs-reboot-now")
-    site.expect_off(n1)
+    reboots.expect_off(n1)
 
 
 @with_machines
 def a_failed_shared_service_stops_the_reboot_and_keeps_the_turn(base):
-    site = Site(base, 1)
-    n1, = site.machines
+    reboots = RollingReboot(base, 1)
+    n1, = reboots.fleet
     configure(n1, "ALLOW_OUTAGE=yes")
     n1.put("/etc/app/conf", "good\n")
     n1.put("/etc/systemd/system/app.service", "[Install]\nWantedBy=multi-user.target\n[Service]\n"
            "ExecStartPre=grep good /etc/app/conf\nExecStart=sleep infinity\nExecReload=grep -v typo /etc/app/conf\n")
     n1.run("systemctl -q enable --now keelfs-share@app app && echo typo >/etc/app/conf")
-    eventually(n1, "systemctl is-failed keelfs-reload@app")
+    n1.eventually("systemctl is-failed keelfs-reload@app")
     n1.run(REQUEST)
     reports(n1, "waiting: a shared service does not work")
     n1.run("echo only a start fails >/etc/app/conf")
-    site.expect_off(n1)
-    boot(n1)
-    eventually(n1, "systemctl is-failed app && grep 'back, but a shared service' /cluster/reboot/turn")
+    reboots.expect_off(n1)
+    n1.power_cycle()
+    n1.eventually("systemctl is-failed app && grep 'back, but a shared service' /cluster/reboot/turn")
     n1.run("echo good >/etc/app/conf && systemctl restart app")
     turn_is_released(n1)
 
 
 @with_machines
 def only_a_local_request_causes_a_reboot_and_only_in_the_window(base):
-    site = Site(base, 1)
-    n1, = site.machines
+    reboots = RollingReboot(base, 1)
+    n1, = reboots.fleet
     n1.run("ln -sf /usr/share/zoneinfo/Asia/Kolkata /etc/localtime")
     configure(n1, "ALLOW_OUTAGE=yes", n1.run("date -d '6 hours ago' '+WINDOW=%H:*'"))
-    say(n1, r'printf "n1 since 2027-01-01 00:00:00 UTC: rebooting\nboot $(cat /run/id)\n" | keelfs put /reboot/turn')
+    n1.say(r'printf "n1 since 2027-01-01 00:00:00 UTC: rebooting\nboot $(cat /run/id)\n" | keelfs put /reboot/turn')
     turn_is_released(n1)
     n1.run(REQUEST)
     reports(n1, "outside the window")
@@ -354,18 +326,18 @@ def only_a_local_request_causes_a_reboot_and_only_in_the_window(base):
     configure(n1, "ALLOW_OUTAGE=yes", "WINDOW=never", "HEALTH=test ! -e /unhealthy -o -e /run/reboot-required")
     reports(n1, "outside the window")
     n1.run("systemctl stop dpkg && touch /unhealthy /run/keelfs-reboot-now")
-    site.expect_off(n1)
-    boot(n1)
-    eventually(n1, "grep 'HEALTH fails' /cluster/reboot/turn")
+    reboots.expect_off(n1)
+    n1.power_cycle()
+    n1.eventually("grep 'HEALTH fails' /cluster/reboot/turn")
 
     tap.note("=== a backup brings the turn back")
-    n1.put("/root/key", site.recovery_key)
-    say(n1, "keelfs snapshot save /root/backup && rm /unhealthy")
+    n1.put("/root/key", reboots.fleet.recovery_key)
+    n1.say("keelfs snapshot save /root/backup && rm /unhealthy")
     turn_is_released(n1)
-    say(n1, "touch /unhealthy && keelfs leave --force && keelfs restore /root/backup --recovery-key-file /root/key")
-    say(n1, "cat /cluster/reboot/turn && rm /unhealthy", "n1 since")
+    n1.say("touch /unhealthy && keelfs leave --force && keelfs restore /root/backup --recovery-key-file /root/key")
+    n1.say("cat /cluster/reboot/turn && rm /unhealthy", "n1 since")
     turn_is_released(n1)
-    site.expect_off()
+    reboots.expect_off()
 
 
 if __name__ == "__main__":

@@ -4,8 +4,9 @@
 It needs what share_trial_test.py needs."""
 
 from harness import rig, tap
+from harness.stand_in import (ENABLED, SERVICE, all_run, cluster, edit, expect_held_back, first_to_load, follow, is_well,
+                              loads, reports, runs)
 from harness.tap import expect, expect_equal, test
-from share_site import ENABLED, SERVICE, all_run, cluster, expect_held_back, first_to_load
 
 in_the_soak = test(limit=600, soak="boots machines, and waits for trials")
 
@@ -26,13 +27,13 @@ def share(ms, unit, settings="TRIAL=yes", start="app"):
 
 
 def publish(m, value):
-    m.edit(value)
+    edit(m, value)
     m.eventually("grep -x %s /cluster/etc/app/conf" % value)
 
 
 def interruptions(ms, value):
     """Makes an edit, and returns when each daemon was down for it, in order."""
-    ms[0].edit(value)
+    edit(ms[0], value)
     all_run(ms, value)
     return sorted([float(time) for time in m.must("cat /run/interrupted").split()] for m in ms)
 
@@ -50,7 +51,7 @@ def machines_restart_one_at_a_time(_):
         interruptions(ms, "two")
         ms[0].say("python3 -c \"import os; print(os.listxattr('/cluster/etc/app'))\" | grep -c 'trial.lane'")
         for m in ms:
-            m.is_well()
+            is_well(m)
 
 
 @in_the_soak
@@ -60,12 +61,12 @@ def a_socket_survives_quick_edits_and_a_typo(_):
               "[Unit]\nPartOf=app.service\nStartLimitIntervalSec=1h\n[Socket]\nListenStream=/run/app.sock\n")
         share([m], "[Unit]\nRequires=app.socket\n" + WITHOUT_RELOAD + "Restart=on-failure\n" + ENABLED)
         for i in range(7):
-            m.edit("edit%d" % i)
-            m.runs("edit%d" % i)
-        m.edit("typo")
+            edit(m, "edit%d" % i)
+            runs(m, "edit%d" % i)
+        edit(m, "typo")
         expect_held_back([m], "typo")
-        m.edit("good")
-        m.runs("good")
+        edit(m, "good")
+        runs(m, "good")
         m.say("systemctl is-active app.socket")
 
 
@@ -76,12 +77,12 @@ def a_disabled_service_returns_only_if_a_change_has_ended_it(_):
         m.eventually("systemctl is-failed app")
         m.say("systemctl -q disable --now app")
         publish(m, "one")
-        expect_equal(m.loads(), ["local"], "the loads of a disabled service")
+        expect_equal(loads(m), ["local"], "the loads of a disabled service")
         m.say("systemctl start app")
-        m.edit("typo")
+        edit(m, "typo")
         expect_held_back([m], "typo")
-        m.edit("two")
-        m.runs("two")
+        edit(m, "two")
+        runs(m, "two")
 
 
 @in_the_soak
@@ -90,10 +91,10 @@ def a_daemon_that_its_reload_kills_is_restarted(_):
         share(ms, "[Service]\nExecStartPre=sh -c 'cat /etc/app/conf >>/run/loads'\nExecStart=sleep infinity\n"
               "ExecReload=kill -HUP $MAINPID\nRestart=on-failure\n" + ENABLED)
         for value in "one", "two":
-            ms[0].edit(value)
+            edit(ms[0], value)
             all_run(ms, value)
         for m in ms:
-            m.is_well()
+            is_well(m)
             expect_equal(m.must("journalctl -u app | grep -c Reloading"), "1", "the reloads on " + m.name)
 
 
@@ -109,7 +110,7 @@ def a_change_in_etc_default_restarts_a_service_that_reloads(_):
         before = [m.must("systemctl show -P MainPID app") for m in ms]
         for m in ms:
             m.say("keelfs share app --publish --yes")
-        ms[0].edit("one")
+        edit(ms[0], "one")
         all_run(ms, "one")
         expect_equal([m.must("systemctl show -P MainPID app") for m in ms], before, "the processes after a reload")
 
@@ -134,14 +135,14 @@ def a_handover_during_a_trial_is_no_failure_but_a_typo_is(_):
     with cluster(2, share="systemctl -q disable --now app && rm /run/loads && keelfs share app && "
                           "systemctl -q enable --now keelfs-leader@app") as ms:
         leader, (standby,) = first_to_load(ms, "local")
-        leader.runs("local")
+        runs(leader, "local")
         leader.say("echo one >/etc/app/conf; until grep -q one /run/loads; do sleep 0.1; done; sleep 1; "
                    "systemctl restart keelfs-leader@app")
-        standby.runs("one")
+        runs(standby, "one")
         standby.say("keelfs share app --publish --yes")
-        leader.is_well()
-        standby.edit("typo")
-        leader.reports("share_held_back")
+        is_well(leader)
+        edit(standby, "typo")
+        reports(leader, "share_held_back")
         leader.must("! grep typo /etc/app/conf /cluster/etc/app/conf")
 
 
@@ -161,15 +162,15 @@ def what_the_daemon_writes_stays_on_its_machine(_):
             expect_equal([m.must("cat /etc/app/conf") for m in ms], [value, value + "\nreplica"], "the files")
             if value == "two":
                 replica.reboot()
-                replica.runs(value)
+                runs(replica, value)
                 replica.eventually("keelfs share app --publish --yes")
-        expect_equal(primary.loads()[-4:], "local one two three".split(), "the primary's starts")
+        expect_equal(loads(primary)[-4:], "local one two three".split(), "the primary's starts")
 
         tap.note("=== nobody has seen who wrote this")
         replica.say("keelfs share app --publish --yes && systemctl stop keelfs-share@app && echo unseen >/run/say")
         replica.eventually("grep unseen /etc/app/conf")
         replica.say("systemctl start keelfs-share@app")
-        replica.follow(replica.reports("share_conflict")["fix"], "keelfs share app --reset")
+        follow(replica, reports(replica, "share_conflict")["fix"], "keelfs share app --reset")
         expect_equal([m.must("cat /etc/app/conf") for m in ms], ["three", "three\nreplica"], "the files")
 
 

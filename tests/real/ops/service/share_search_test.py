@@ -6,8 +6,8 @@ layouts of real ones. The machines need root, and the catalogue's Debian."""
 import re
 
 from harness import rig, tap
+from harness.stand_in import ENABLED, cluster
 from harness.tap import expect, expect_equal, test
-from share_site import ENABLED, cluster
 
 in_the_soak = test(limit=600, soak="boots machines, and waits for trials")
 UNITS = "/lib/systemd/system/"

@@ -3,25 +3,19 @@
 """The packaged units under a real systemd: docs/operations/OUTAGES.md and docs/guides/SERVICES.md. The output is a
 transcript.
 
-It takes the same variables as package_test.py."""
+It takes the variable of harness/packages.py."""
 
-import glob
-import os
 import pathlib
-import re
 import subprocess
 import time
 
-from harness import machines, tap
+from harness import ROOT, packages, tap
+from harness.fleet import Fleet
+from harness.packages import NEEDS, current_packages, previous_packages
 from harness.tap import expect, expect_equal, test
-import operations_test
-import package_test
-from package_test import TOP, previous_packages, wires
-from systemd_test import boot, booted, eventually, invitation, main_pid, reboot, say, shut_down
+from harness.transcripts import TOKEN, is_so, steps_between
+from torture.wires import Wires
 
-tap.TESTS.clear()  # those of the imported files
-
-NEEDS = ("ip", "nsenter", "unshare", "dpkg-deb")
 ROUNDS = 20
 
 # Changes files until it is told to stop. Most are written once, so that no later event can make up for a lost one.
@@ -93,45 +87,14 @@ WantedBy=multi-user.target
 """
 
 
-# --- machines and packages ---
-
-def current_packages():
-    """Returns the paths of keelfs and keelfs-server."""
-    return [glob.glob(os.path.join(package_test.PACKAGES, name + "_*.deb"))[0] for name in ("keelfs", "keelfs-server")]
-
+# --- machines ---
 
 def unit_of(m):
     return "keelfs-mount" if m.name == "web" else "keelfs"
 
 
-def install(m, packages):
-    for package in packages[:1] if m.name == "web" else packages:
-        m.put("/tmp/new/" + os.path.basename(package), pathlib.Path(package).read_bytes())
-    return say(m, "dpkg --force-unsafe-io -i /tmp/new/*.deb && rm -r /tmp/new")
-
-
-def close(ms):
-    """Ends the transcript with the warnings and errors of keelfs, which explain a failure."""
-    for m in ms:
-        if m.process.poll() is None:
-            m.run("journalctl -o cat -u 'keelfs*' | grep -E ' (warn|error) |^cannot' | grep -v 'lost the conn' | tail",
-                  any_status=True, say=True)
-        m.close()
-
-
-def make_machines(base, *names):
-    net = wires.Wires(len(names))
-    tap.AT_END.insert(0, net.close)
-    ms = []
-    tap.AT_END.insert(0, lambda: close(ms))
-    for n, name in enumerate(names, 1):
-        ms.append(machines.Machine(base, package_test.LOWER, name, net.wrap(n)))
-    say(ms[0], "systemctl --version | head -n 1; uname -r")
-    return ms
-
-
 def join_to_mount(web, member):
-    say(web, invitation(member, " --mount-only --prefix /") + " --mount-options cache_dir=/var/cache/keelfs")
+    web.say(member.invitation(" --mount-only --prefix /") + " --mount-options cache_dir=/var/cache/keelfs")
 
 
 def mount_id(m, path="/cluster"):
@@ -143,11 +106,11 @@ def section(title):
 
 
 def serves(m, text):
-    eventually(m, "curl -s localhost:8080 | grep -x %s" % text)
+    m.eventually("curl -s localhost:8080 | grep -x %s" % text)
 
 
 def set_page(m, text, file="conf.d/hello.conf"):
-    say(m, r"""echo 'server { listen 8080; return 200 "%s\n"; }' >/etc/nginx/%s""" % (text, file))
+    m.say(r"""echo 'server { listen 8080; return 200 "%s\n"; }' >/etc/nginx/%s""" % (text, file))
 
 
 # --- restarts ---
@@ -157,32 +120,32 @@ def start_load(ms):
     for m in ms:
         for name, script in (("writer", WRITER), ("watcher", WATCHER), ("container", CONTAINER)):
             m.put("/root/" + name, script)
-        say(m, "systemd-run -q -u watcher bash /root/watcher && "
-               "systemd-run -q -u container unshare --mount --propagation private --pid --fork bash /root/container")
-        eventually(m, "test -e /run/copy/n1/newest -a -e /run/container.read")
+        m.say("systemd-run -q -u watcher bash /root/watcher && "
+              "systemd-run -q -u container unshare --mount --propagation private --pid --fork bash /root/container")
+        m.eventually("test -e /run/copy/n1/newest -a -e /run/container.read")
     for m in ms:
-        say(m, "systemd-run -q -u writer bash /root/writer")
+        m.say("systemd-run -q -u writer bash /root/writer")
 
 
 def errors(m):
-    return say(m, "cd /run && grep . writer.errors watcher.errors container.errors; true")
+    return m.say("cd /run && grep . writer.errors watcher.errors container.errors; true")
 
 
 def container_reads(m):
     m.run("rm /run/container.read")
-    eventually(m, "test -e /run/container.read")
+    m.eventually("test -e /run/container.read")
 
 
 def interrupt(ms, command):
     """Runs the command on each machine in turn, and changes nginx's page on another machine meanwhile."""
     for n in range(ROUNDS):
         m, other = ms[n % len(ms)], ms[(n + 1) % len(ms)]
-        old, page = main_pid(m, unit_of(m)), "%s%d" % (command.split()[1], n)
+        old, page = m.main_pid(unit_of(m)), "%s%d" % (command.split()[1], n)
         other.put("/run/page", 'server { listen 8080; return 200 "%s\\n"; }\n' % page)
         other.run("systemd-run -q sh -c 'until cp /run/page /etc/nginx/conf.d/hello.conf; do sleep 0.2; done'")
-        say(m, "%s %s" % (command, unit_of(m)))
-        tap.wait_until(lambda: main_pid(m, unit_of(m)) not in (old, "0"), 60, "a new process", pause=0.2)
-        eventually(m, "systemctl is-active " + unit_of(m))
+        m.say("%s %s" % (command, unit_of(m)))
+        tap.wait_until(lambda: m.main_pid(unit_of(m)) not in (old, "0"), 60, "a new process", pause=0.2)
+        m.eventually("systemctl is-active " + unit_of(m))
         container_reads(m)
         for each in ms:
             serves(each, page)
@@ -190,28 +153,26 @@ def interrupt(ms, command):
 
 @test(limit=2400, needs=NEEDS, soak="takes minutes")
 def watchers_and_containers_outlive_restarts_kills_and_upgrades(base):
-    packages = current_packages()
-    previous = list(previous_packages(base, packages))
-    n1, n2, n3, web = ms = make_machines(base, "n1", "n2", "n3", "web")
+    previous = previous_packages(base)
+    n1, n2, n3, web = ms = Fleet(packages.system(base), "n1", "n2", "n3", "web")
     members = ms[:3]
 
     section("a cluster of the previous release, under load")
     for m in ms:
-        install(m, previous)
-    for m, command in zip((n2, n3), re.findall(r"keelfs join .*", say(n1, "keelfs init"))):
-        say(m, command)
+        m.install_packages(previous)
+    ms.form_cluster(3)
     join_to_mount(web, n1)
-    for version in (packages, previous):  # a member can go back until all have been upgraded
-        expect("keelfs: " not in install(n1, version), "the installation reported a problem")
-    eventually(n1, "mkdir -p /cluster/data/{n1,n2,n3,web} && echo 0 >/cluster/data/n1/newest")
+    for version in (current_packages(), previous):  # a member can go back until all have been upgraded
+        expect("keelfs: " not in n1.install_packages(version), "the installation reported a problem")
+    n1.eventually("mkdir -p /cluster/data/{n1,n2,n3,web} && echo 0 >/cluster/data/n1/newest")
     start_load(members)
     mounts = [mount_id(m) for m in members]
 
     section("the upgrade keeps the members' mounts")
-    expect("keelfs: " not in install(web, packages), "the upgrade reported a problem")
+    expect("keelfs: " not in web.install_packages(current_packages()), "the upgrade reported a problem")
     for m in members:
-        expect("keelfs: " not in install(m, packages), "the upgrade reported a problem")
-        say(m, "cmp /usr/bin/keelfs /proc/$(systemctl show -P MainPID keelfs)/exe")
+        expect("keelfs: " not in m.install_packages(current_packages()), "the upgrade reported a problem")
+        m.say("cmp /usr/bin/keelfs /proc/$(systemctl show -P MainPID keelfs)/exe")
         container_reads(m)
     for m in members:
         m.run("systemctl kill -s STOP writer")
@@ -220,15 +181,15 @@ def watchers_and_containers_outlive_restarts_kills_and_upgrades(base):
         m.run("systemctl kill -s CONT writer")
     mounts.append(mount_id(web))
     for m in ms:
-        say(m, "systemctl -q enable --now keelfs-share@nginx")
+        m.say("systemctl -q enable --now keelfs-share@nginx")
 
     section("%d restarts" % ROUNDS)
     interrupt(ms, "systemctl restart")
     section("a package upgrade")
     for m in ms:
-        old = main_pid(m, unit_of(m))
-        expect("keelfs: " not in install(m, packages), "the upgrade reported a problem")
-        expect(main_pid(m, unit_of(m)) != old, "the upgrade did not restart the service")
+        old = m.main_pid(unit_of(m))
+        expect("keelfs: " not in m.install_packages(current_packages()), "the upgrade reported a problem")
+        expect(m.main_pid(unit_of(m)) != old, "the upgrade did not restart the service")
         container_reads(m)
     for m in ms:
         expect_equal(errors(m), "", "errors on " + m.name)
@@ -238,16 +199,16 @@ def watchers_and_containers_outlive_restarts_kills_and_upgrades(base):
     section("every watcher's copy is complete, and no program saw ENOTCONN")
     for m in ms:
         m.run("touch /run/stop")
-    written = [int(eventually(m, "grep . /run/written")) for m in ms]
+    written = [int(m.eventually("grep . /run/written")) for m in ms]
     expect(min(written) > ROUNDS, "the writers made only %s rounds" % written)
     for m, mount in zip(ms, mounts):
         try:
-            eventually(m, "diff -r /cluster/data /run/copy && find /run/copy -type f | wc -l", 180)
+            m.eventually("diff -r /cluster/data /run/copy && find /run/copy -type f | wc -l", 180)
         except tap.Failure:
             m.run("diff -r /cluster/data /run/copy; tail /run/*.errors /run/events; systemctl status watcher",
                   any_status=True, say=True)
             raise
-        eventually(m, "grep -x %d /run/container.read" % written[0])
+        m.eventually("grep -x %d /run/container.read" % written[0])
         expect("not connected" not in errors(m), "a program on %s saw ENOTCONN" % m.name)
         expect_equal(mount_id(m), mount, "the mount of " + m.name)
 
@@ -255,76 +216,75 @@ def watchers_and_containers_outlive_restarts_kills_and_upgrades(base):
 # --- stops and failures ---
 
 def is_bare(m, path="/cluster"):
-    eventually(m, "! findmnt -C -M " + path)
-    say(m, "! touch %s/file" % path, "Operation not permitted")
+    m.eventually("! findmnt -C -M " + path)
+    m.say("! touch %s/file" % path, "Operation not permitted")
 
 
 def is_ordinary(m, path="/cluster"):
-    say(m, "touch {0}/file && rm {0}/file && ! findmnt {0}".format(path))
+    m.say("touch {0}/file && rm {0}/file && ! findmnt {0}".format(path))
 
 
 def break_start(m):
     """Restarts the service with a program that fails, and starts a call that then waits."""
     unit = unit_of(m)
     m.put("/run/systemd/system/%s.service.d/broken.conf" % unit, "[Service]\nExecStart=\nExecStart=/bin/false\n")
-    say(m, "systemctl daemon-reload && ! systemctl restart %s" % unit)
-    say(m, "rm -f /root/call; systemd-run -q -p DefaultDependencies=no sh -c 'cat /cluster/.keelfs/health >/root/call 2>&1'")
-    eventually(m, "test $(systemctl show -P NRestarts %s) -ge 3" % unit)
+    m.say("systemctl daemon-reload && ! systemctl restart %s" % unit)
+    m.say("rm -f /root/call; systemd-run -q -p DefaultDependencies=no sh -c 'cat /cluster/.keelfs/health >/root/call 2>&1'")
+    m.eventually("test $(systemctl show -P NRestarts %s) -ge 3" % unit)
     expect_equal(m.run("cat /root/call"), "", "the output of the waiting call")
 
 
 def repair_start(m):
-    say(m, "rm -r /run/systemd/system/%s.service.d && systemctl daemon-reload" % unit_of(m))
+    m.say("rm -r /run/systemd/system/%s.service.d && systemctl daemon-reload" % unit_of(m))
 
 
 def is_released(m, limit=30):
-    eventually(m, "grep -E 'not connected|connection abort' /root/call", limit)
+    m.eventually("grep -E 'not connected|connection abort' /root/call", limit)
 
 
 def is_mounted(m):
-    eventually(m, "systemctl is-active %s && grep -x one /cluster/conf" % unit_of(m))
+    m.eventually("systemctl is-active %s && grep -x one /cluster/conf" % unit_of(m))
 
 
 @test(limit=1500, needs=NEEDS, soak="takes minutes")
 def no_call_waits_for_ever_and_the_bare_mount_point_refuses_writes(base):
-    packages = current_packages()
-    n1, web = ms = make_machines(base, "n1", "web")
+    n1, web = ms = Fleet(packages.system(base), "n1", "web")
     for m in ms:
-        install(m, packages)
-    say(n1, "keelfs init --tokens 0 && echo one >/cluster/conf")
+        m.install_packages(current_packages())
+    n1.say("keelfs init --tokens 0 && echo one >/cluster/conf")
     join_to_mount(web, n1)
 
     for m in ms:
         unit = unit_of(m)
         section(unit + ": a stop has unmounted when it returns")
-        say(m, "cd /cluster && systemctl stop %s && ! findmnt -C -M /cluster" % unit)
+        m.say("cd /cluster && systemctl stop %s && ! findmnt -C -M /cluster" % unit)
         is_bare(m)
-        eventually(m, "! systemctl is-active keelfs-guard@" + unit)
-        say(m, "systemctl start " + unit)
+        m.eventually("! systemctl is-active keelfs-guard@" + unit)
+        m.say("systemctl start " + unit)
 
         section(unit + ": a call waits until a failing start is repaired")
         mount = mount_id(m)
         break_start(m)
         repair_start(m)
-        eventually(m, "grep . /root/call")
+        m.eventually("grep . /root/call")
         is_mounted(m)
-        say(m, "! grep cat: /root/call")
+        m.say("! grep cat: /root/call")
         expect_equal(mount_id(m), mount, "the mount")
 
         section(unit + ": a stop releases a waiting call")
         break_start(m)
-        say(m, "systemctl stop " + unit)
+        m.say("systemctl stop " + unit)
         is_released(m)
         is_bare(m)
         repair_start(m)
-        say(m, "systemctl start " + unit)
+        m.say("systemctl start " + unit)
 
     section("a start that fails for a minute releases a waiting call, and the service keeps trying")
     began = time.monotonic()
     for m in ms:
         break_start(m)
-    say(n1, "! timeout 5 systemd-run --path-property=PathChanged=/cluster/conf true")  # now systemd waits too
-    say(n1, "timeout 3 systemctl is-system-running; test $? = 124")
+    n1.say("! timeout 5 systemd-run --path-property=PathChanged=/cluster/conf true")  # now systemd waits too
+    n1.say("timeout 3 systemctl is-system-running; test $? = 124")
     for m in ms:
         is_released(m, 90)
         expect(time.monotonic() - began > 55, "the call was released early")
@@ -337,48 +297,48 @@ def no_call_waits_for_ever_and_the_bare_mount_point_refuses_writes(base):
     section("a shutdown releases a call that would delay it")
     for m in reversed(ms):
         m.put("/root/wait", "until grep . /root/call >/root/stop; do sleep 0.2; done\n")
-        say(m, "systemd-run -q -p After=%s.service -p RemainAfterExit=yes -p ExecStop='sh /root/wait' true" % unit_of(m))
+        m.say("systemd-run -q -p After=%s.service -p RemainAfterExit=yes -p ExecStop='sh /root/wait' true" % unit_of(m))
         break_start(m)
-        shut_down(m)
-        boot(m)
-        say(m, "cat /root/stop && grep -qE 'not connected|connection abort' /root/stop")
+        m.shut_down()
+        m.boot()
+        m.say("cat /root/stop && grep -qE 'not connected|connection abort' /root/stop")
         is_mounted(m)
 
     section("the mount comes before the network, and goes before it")
     for m in reversed(ms):
         m.put("/etc/systemd/system/late-network.service", NETWORK)
-        say(m, "systemctl -q enable late-network")
-        reboot(m)
-        booted(m)
-        say(m, "systemd-run -q -p After=%s.service -p RemainAfterExit=yes -p ExecStop='sleep 3' true" % unit_of(m))
-        reboot(m)
+        m.say("systemctl -q enable late-network")
+        m.reboot()
+        m.await_boot()
+        m.say("systemd-run -q -p After=%s.service -p RemainAfterExit=yes -p ExecStop='sleep 3' true" % unit_of(m))
+        m.reboot()
         is_mounted(m)
-        expect_equal(say(m, "cat /root/at-stop"), "inactive\n", "the service when the network stopped")
+        expect_equal(m.say("cat /root/at-stop"), "inactive\n", "the service when the network stopped")
 
     section("invalid settings unmount, and a former mount point is an ordinary directory")
     for before in ("true", "systemctl stop keelfs-guard@keelfs"):  # the guard may still be starting, as after a boot
-        say(n1, ": >/etc/default/keelfs && systemctl start keelfs keelfs-guard@keelfs")
+        n1.say(": >/etc/default/keelfs && systemctl start keelfs keelfs-guard@keelfs")
         n1.put("/run/systemd/system/keelfs-guard@keelfs.service.d/slow.conf",
                "[Service]\nExecStart=\nExecStart=sh -c 'sleep 5; exec keelfs guard run keelfs.service'\n")
-        say(n1, "systemctl daemon-reload && " + before)
-        say(n1, "echo KEELFS_MOUNT_OPTIONS=wrong >/etc/default/keelfs && ! systemctl restart keelfs")
+        n1.say("systemctl daemon-reload && " + before)
+        n1.say("echo KEELFS_MOUNT_OPTIONS=wrong >/etc/default/keelfs && ! systemctl restart keelfs")
         is_bare(n1)
-        say(n1, "rm -r /run/systemd/system/keelfs-guard@keelfs.service.d && systemctl daemon-reload")
-    say(n1, "mkdir /full && touch /full/file && echo KEELFS_MOUNT=/cluster:/srv/new/:/full >/etc/default/keelfs && "
-            "systemctl start keelfs && cat /srv/new/conf", "one")
-    say(n1, "journalctl -o cat -u keelfs | grep \"'/full' immutable\"", "not empty")
-    say(n1, ": >/etc/default/keelfs && systemctl restart keelfs")
+        n1.say("rm -r /run/systemd/system/keelfs-guard@keelfs.service.d && systemctl daemon-reload")
+    n1.say("mkdir /full && touch /full/file && echo KEELFS_MOUNT=/cluster:/srv/new/:/full >/etc/default/keelfs && "
+           "systemctl start keelfs && cat /srv/new/conf", "one")
+    n1.say("journalctl -o cat -u keelfs | grep \"'/full' immutable\"", "not empty")
+    n1.say(": >/etc/default/keelfs && systemctl restart keelfs")
     is_ordinary(n1, "/srv/new")
     is_ordinary(n1, "/full")
 
     section("leaving and purging undo the protection")
-    say(web, "systemctl -q enable --now keelfs-share@nginx && keelfs leave && systemctl restart nginx")
+    web.say("systemctl -q enable --now keelfs-share@nginx && keelfs leave && systemctl restart nginx")
     is_ordinary(web)
-    expect_equal(say(web, "find /etc/systemd /var/lib -maxdepth 3 -name 'keelfs-[gs]*'"), "", "what remains")
-    say(n1, "systemctl reset-failed && systemctl start keelfs && systemctl -q enable --now keelfs-share@nginx")
-    say(n1, "dpkg -P keelfs-server keelfs && test ! -e /cluster && systemctl restart nginx")
-    expect_equal(say(n1, "findmnt -t fuse.keelfs; find /etc /var/lib -name 'keelfs[-.]*'; "
-                         "systemctl -q list-units 'keelfs*'"), "", "what remains")
+    expect_equal(web.say("find /etc/systemd /var/lib -maxdepth 3 -name 'keelfs-[gs]*'"), "", "what remains")
+    n1.say("systemctl reset-failed && systemctl start keelfs && systemctl -q enable --now keelfs-share@nginx")
+    n1.say("dpkg -P keelfs-server keelfs && test ! -e /cluster && systemctl restart nginx")
+    expect_equal(n1.say("findmnt -t fuse.keelfs; find /etc /var/lib -name 'keelfs[-.]*'; "
+                        "systemctl -q list-units 'keelfs*'"), "", "what remains")
 
 
 # --- the manual ---
@@ -386,11 +346,11 @@ def no_call_waits_for_ever_and_the_bare_mount_point_refuses_writes(base):
 def follow(steps, ms, tokens):
     for step in steps:
         m, = (m for m in ms if m.name == step.where)
-        command = operations_test.TOKEN.sub(lambda _: tokens.pop(0), step.command).replace("10.0.0.", "10.77.0.")
+        command = TOKEN.sub(lambda _: tokens.pop(0), step.command).replace("10.0.0.", "10.77.0.")
         printed = m.run(command, say=True)
-        tokens.extend(dict.fromkeys(operations_test.TOKEN.findall(printed)))
+        tokens.extend(dict.fromkeys(TOKEN.findall(printed)))
         lines = printed.replace("10.77.0.", "10.0.0.").splitlines()
-        expect(step.hidden or operations_test.is_so(step.printed, lines),
+        expect(step.hidden or is_so(step.printed, lines),
                "'%s' printed something else than %s" % (command, step.printed))
 
 
@@ -401,80 +361,79 @@ def in_network(m, command):
 
 @test(limit=1500, needs=NEEDS, soak="takes minutes")
 def a_shared_configuration_reloads_and_boots_in_any_order(base):
-    packages = current_packages()
-    n1, n2, n3, web = ms = make_machines(base, "n1", "n2", "n3", "web")
+    n1, n2, n3, web = ms = Fleet(packages.system(base), "n1", "n2", "n3", "web")
     for m in ms:
-        install(m, packages)
-    steps = operations_test.steps_between(pathlib.Path(TOP, "docs/guides/SERVICES.md").read_text(), stop="Change it")
+        m.install_packages(current_packages())
+    steps = steps_between(pathlib.Path(ROOT, "docs/guides/SERVICES.md").read_text(), stop="Change it")
     follow([step for step in steps if "--directory" not in step.command], ms, [])  # web can have only /etc/nginx
     set_page(n2, "hello")
     for m in n1, n2, n3:
         serves(m, "hello")
 
     section("a mount-only machine with its own prefix")
-    say(web, invitation(n1, " --mount-only --prefix /etc/nginx/") + " --mount-options cache_dir=/var/cache/keelfs")
-    say(web, "keelfs share nginx --check 'nginx -t' --yes", "Source:    /cluster\n")
+    web.say(n1.invitation(" --mount-only --prefix /etc/nginx/") + " --mount-options cache_dir=/var/cache/keelfs")
+    web.say("keelfs share nginx --check 'nginx -t' --yes", "Source:    /cluster\n")
     serves(web, "hello")
 
     section("a new subdirectory, a burst of saves, and a mistake")
-    say(n1, "mkdir -p /etc/nginx/a/b && mv /etc/nginx/conf.d/hello.conf /etc/nginx/a/b && "
-            "ln -s ../a/b/hello.conf /etc/nginx/conf.d")
-    eventually(n2, "test -L /etc/nginx/conf.d/hello.conf")
+    n1.say("mkdir -p /etc/nginx/a/b && mv /etc/nginx/conf.d/hello.conf /etc/nginx/a/b && "
+           "ln -s ../a/b/hello.conf /etc/nginx/conf.d")
+    n2.eventually("test -L /etc/nginx/conf.d/hello.conf")
     set_page(n2, "deep", "a/b/hello.conf")
     for m in ms:
         serves(m, "deep")
-    say(n3, "for n in $(seq 40); do sed -i \"s/200 .*;/200 burst$n;/\" /etc/nginx/a/b/hello.conf; sleep 0.05; done")
+    n3.say("for n in $(seq 40); do sed -i \"s/200 .*;/200 burst$n;/\" /etc/nginx/a/b/hello.conf; sleep 0.05; done")
     for m in ms:
         serves(m, "burst40")
-    say(n1, "echo mistake >/etc/nginx/conf.d/hello.conf")
+    n1.say("echo mistake >/etc/nginx/conf.d/hello.conf")
     for m in ms:
-        eventually(m, "keelfs status | grep 'is held back'")
+        m.eventually("keelfs status | grep 'is held back'")
         serves(m, "burst40")
     set_page(n1, "repaired")
     for m in ms:
         serves(m, "repaired")
 
     section("a hard link")
-    say(n1, "echo 'server { listen 8081; return 200 linked; }' >/etc/nginx/a/linked.conf && sleep 5 && "
-            "ln /etc/nginx/a/linked.conf /etc/nginx/conf.d")
+    n1.say("echo 'server { listen 8081; return 200 linked; }' >/etc/nginx/a/linked.conf && sleep 5 && "
+           "ln /etc/nginx/a/linked.conf /etc/nginx/conf.d")
     for m in ms:
-        eventually(m, "curl -s localhost:8081 | grep -x linked")
+        m.eventually("curl -s localhost:8081 | grep -x linked")
 
     section("keelfs stops and starts")
-    say(n2, "systemctl stop keelfs && systemctl restart nginx")
-    eventually(n1, "touch /cluster/writable")
+    n2.say("systemctl stop keelfs && systemctl restart nginx")
+    n1.eventually("touch /cluster/writable")
     set_page(n1, "missed")
     serves(n2, "repaired")
-    say(n2, "systemctl start keelfs")
+    n2.say("systemctl start keelfs")
     for m in ms:
         serves(m, "missed")
 
     section("each machine boots alone, and n3 without its address")
     for m in ms:  # a boot takes back the files of an unfinished trial
-        say(m, "keelfs share nginx --publish")
+        m.say("keelfs share nginx --publish")
     for m in ms:
-        shut_down(m)
+        m.shut_down()
     in_network(n3, "ip address flush dev eth")
     for m in (web, n1, n3):
-        boot(m)  # a member's boot does not end without a quorum
+        m.boot()  # a member's boot does not end without a quorum
         serves(m, "missed")
-        say(m, "! journalctl -b | grep -i 'ordering cycle'")
-        shut_down(m)
+        m.say("! journalctl -b | grep -i 'ordering cycle'")
+        m.shut_down()
 
     section("machines that started with an old configuration reload when the cluster returns")
     for m in (n1, n2):
-        boot(m)
-    eventually(n1, "touch /cluster/writable")
+        m.boot()
+    n1.eventually("touch /cluster/writable")
     set_page(n1, "newer")
     in_network(web, "ip link set eth down")
     for m in (n3, web):
-        boot(m)
+        m.boot()
         serves(m, "missed")
-    in_network(n3, "ip address add %s/24 dev eth" % wires.Wires.address(3))
+    in_network(n3, "ip address add %s/24 dev eth" % Wires.address(3))
     in_network(web, "ip link set eth up")
     for m in ms:
         serves(m, "newer")
-    say(n3, "keelfs share --stop nginx && systemctl restart nginx")
+    n3.say("keelfs share --stop nginx && systemctl restart nginx")
     serves(n3, "newer")
 
 
@@ -504,69 +463,68 @@ WantedBy=multi-user.target
 
 @test(limit=900, needs=NEEDS, soak="takes minutes")
 def sharing_and_discovery_start_and_stop_in_order(base):
-    packages = current_packages()
-    n1, web = ms = make_machines(base, "n1", "web")
+    n1, web = ms = Fleet(packages.system(base), "n1", "web")
     for m in ms:
-        install(m, packages)
-    say(n1, "keelfs init --tokens 0")
+        m.install_packages(current_packages())
+    n1.say("keelfs init --tokens 0")
     join_to_mount(web, n1)
 
     section("the sandbox allows the private mount, which has the path that fanotify reports")
     for m in ms:
-        eventually(m, "for pid in $(</sys/fs/cgroup/system.slice/%s.service/cgroup.procs); do "
-                      "readlink /proc/$pid/task/*/fd/*; done | grep -x /cluster" % unit_of(m))
+        m.eventually("for pid in $(</sys/fs/cgroup/system.slice/%s.service/cgroup.procs); do "
+                     "readlink /proc/$pid/task/*/fd/*; done | grep -x /cluster" % unit_of(m))
 
     section("shared services boot without a cycle, and need no mount")
     for m in ms:
         for name, unit in (("early", EARLY), ("late", LATE)):
             m.put("/etc/systemd/system/%s.service" % name, unit)
             m.put("/etc/%s/conf" % name, "local\n")
-            say(m, "systemctl -q enable --now {0} keelfs-share@{0}".format(name))
-    say(n1, "echo shared | tee /etc/early/conf /etc/late/conf")
+            m.say("systemctl -q enable --now {0} keelfs-share@{0}".format(name))
+    n1.say("echo shared | tee /etc/early/conf /etc/late/conf")
     for m in ms:
-        say(m, "keelfs share early --publish && keelfs share late --publish")
+        m.say("keelfs share early --publish && keelfs share late --publish")
     for m in (web, web, n1, n1):
-        reboot(m)
-        booted(m)
-        say(m, "! journalctl -b | grep -i 'ordering cycle'")
-        expect_equal(say(m, "cat /root/at-stop /run/late && rm /root/at-stop"), "shared\n" * 2, "what the service read")
-        eventually(m, "grep -x shared /run/early")
-    say(n1, "timeout 50 systemctl restart keelfs-share@late keelfs late")
-    say(n1, "systemctl stop keelfs && systemctl restart late && grep -x shared /run/late && systemctl start keelfs")
-    say(n1, "systemctl -q disable --now keelfs-share@late && grep -x shared /etc/late/conf")
+        m.reboot()
+        m.await_boot()
+        m.say("! journalctl -b | grep -i 'ordering cycle'")
+        expect_equal(m.say("cat /root/at-stop /run/late && rm /root/at-stop"), "shared\n" * 2, "what the service read")
+        m.eventually("grep -x shared /run/early")
+    n1.say("timeout 50 systemctl restart keelfs-share@late keelfs late")
+    n1.say("systemctl stop keelfs && systemctl restart late && grep -x shared /run/late && systemctl start keelfs")
+    n1.say("systemctl -q disable --now keelfs-share@late && grep -x shared /etc/late/conf")
 
     section("a registration follows its service, and a rendered file follows the registrations")
     for n, m in enumerate(ms, 1):
         m.put("/etc/keelfs/register/nginx.env", "KEY=/services/web/%s\nVALUE=%s:80\n%s" % (
-            m.name, wires.Wires.address(n), "HEALTH=curl -fs http://localhost/\n" * (m is web)))
-        say(m, "systemctl -q enable --now keelfs-register@nginx")
+            m.name, Wires.address(n), "HEALTH=curl -fs http://localhost/\n" * (m is web)))
+        m.say("systemctl -q enable --now keelfs-register@nginx")
     web.put("/etc/keelfs/render/web.env", "PREFIX=/services/web/\nTO=/etc/nginx/servers\nEACH=server {value};\n"
                                           "CHECK=nginx -t\nRELOAD=systemctl try-reload-or-restart nginx\n")
     web.put("/etc/nginx/conf.d/proxy.conf", "upstream all { include servers; }\n"
             "server { listen 8080; location / { proxy_pass http://all; add_header Backend $upstream_addr always; } }\n")
-    say(web, "systemctl -q enable --now keelfs-render@web")
+    web.say("systemctl -q enable --now keelfs-render@web")
 
     def balances(*numbers):
-        wanted = " ".join("%s:80" % wires.Wires.address(n) for n in numbers)
-        eventually(web, "test \"$(curl -sI localhost:8080/{,,,} | grep -oP 'Backend: \\K[^\\r]*' | sort -u | xargs)\" = '%s'"
-                   % wanted)
+        wanted = " ".join("%s:80" % Wires.address(n) for n in numbers)
+        web.eventually("test \"$(curl -sI localhost:8080/{,,,} | grep -oP 'Backend: \\K[^\\r]*' | sort -u | xargs)\" = '%s'"
+                       % wanted)
     balances(1, 2)
-    say(n1, "systemctl stop nginx && ! test -e /cluster/services/web/n1 && ! systemctl is-failed keelfs-register@nginx")
+    n1.say("systemctl stop nginx && ! test -e /cluster/services/web/n1 && ! systemctl is-failed keelfs-register@nginx")
     balances(2)
-    say(n1, "systemctl start nginx")
+    n1.say("systemctl start nginx")
     balances(1, 2)
-    say(n1, "systemctl restart nginx keelfs")
-    eventually(n1, "systemctl is-active keelfs-register@nginx && cat /cluster/services/web/n1")
+    n1.say("systemctl restart nginx keelfs")
+    n1.eventually("systemctl is-active keelfs-register@nginx && cat /cluster/services/web/n1")
     web.put("/etc/systemd/system/keelfs-register@nginx.service.d/long.conf", "[Service]\nEnvironment=TTL=10m\n")
-    say(web, "systemctl daemon-reload && systemctl restart keelfs-register@nginx")
-    eventually(n1, "cat /cluster/services/web/web")
-    shut_down(web)
-    say(n1, "! test -e /cluster/services/web/web")
-    boot(web)
-    booted(web)
-    eventually(n1, "cat /cluster/services/web/web")
+    web.say("systemctl daemon-reload && systemctl restart keelfs-register@nginx")
+    n1.eventually("cat /cluster/services/web/web")
+    web.shut_down()
+    n1.say("! test -e /cluster/services/web/web")
+    web.boot()
+    web.await_boot()
+    n1.eventually("cat /cluster/services/web/web")
     balances(1, 2)
 
 
 if __name__ == "__main__":
-    package_test.main(__doc__)
+    packages.main(__doc__)

@@ -2,20 +2,17 @@
 # test: "closed_ports" tier=systemd seconds=600
 """`keelfs join` and `keelfs status` name a closed port, under a real systemd. The output is a transcript.
 
-It takes the same variables as package_test.py."""
+It takes the variable of harness/packages.py."""
 
 import functools
 import time
 
-from harness import rig, tap
+from harness import packages, rig, tap
+from harness.fleet import Fleet
+from harness.machines import KEELFS
 from harness.tap import expect
-import package_test
-from leader_test import KEELFS, install
-from package_test import wires
-from systemd_test import say
-from units_test import make_machines
-
-tap.TESTS.clear()  # those of the imported files
+from torture import wires
+from torture.wires import Wires
 
 WATCHDOG_S = 30
 
@@ -35,14 +32,14 @@ def await_line(m, command, pattern):
 
 def join_through(member, new, closed, port, action):
     other = new if closed is member else member
-    address = "%s:%d" % (wires.Wires.address(1 if closed is member else 2), port)
+    address = "%s:%d" % (Wires.address(1 if closed is member else 2), port)
     rule = "iif eth tcp dport %d %s" % (port, action)
     status = KEELFS + " status -w json | tr { '\\n'"
     tap.note("=== %s: %s" % (closed.name, rule))
     token = member.run(KEELFS + " token create 2>/dev/null").strip()
     firewall(closed, rule)
     since = "--since @%d" % time.time()
-    new.run("(%s join %s %s; echo exit $?) >/root/said 2>&1 &" % (KEELFS, wires.Wires.address(1), token))
+    new.run("(%s join %s %s; echo exit $?) >/root/said 2>&1 &" % (KEELFS, Wires.address(1), token))
     await_line(new, "cat /root/said", "connect to this machine at " + address if closed is new else
                "this machine cannot connect to {0}|{0}.*may this machine connect".format(address))
     if port == 2380:
@@ -52,7 +49,7 @@ def join_through(member, new, closed, port, action):
         lines = await_line(other, "journalctl -u keelfs " + since, "cannot (join|connect).*" + address)
         expect(len(lines.splitlines()) == 1, "the log repeats itself")
     if port == 2380 or (port, closed) == (2381, member):
-        say(new, "! grep ^exit /root/said")
+        new.say("! grep ^exit /root/said")
         firewall(closed, "accept")
     tap.wait_until(lambda: "exit 0" in new.run("cat /root/said"), 60, "the end of the join", pause=1)
     if port != 2380:
@@ -60,20 +57,20 @@ def join_through(member, new, closed, port, action):
         await_line(other, status, "this machine cannot connect to .*" + address)
         firewall(closed, "accept")
     await_line(member, KEELFS + " status", "^OK")
-    say(new, "cat /root/said; ! journalctl -u keelfs | grep -i watchdog && %s leave" % KEELFS)
+    new.say("cat /root/said; ! journalctl -u keelfs | grep -i watchdog && %s leave" % KEELFS)
 
 
 def run_cells(port, action, base):
     rig.need_root("to boot a machine")
-    member, new = make_machines(base, "n1", "n2")
+    member, new = Fleet(packages.system(base), "n1", "n2")
     for m in (member, new):
-        install(m)
-    say(member, KEELFS + " init --tokens 0", "open TCP ports 2379 to 2381")
+        m.install_program()
+    member.say(KEELFS + " init --tokens 0", "open TCP ports 2379 to 2381")
     for closed in (member, new):
         join_through(member, new, closed, port, action)
     # `leave --force` asks no server. It reads this file, which the member updates in the background.
     tap.wait_until(lambda: "," not in member.run("cat /etc/keelfs/pki/members"), 10, "a list with one member")
-    say(member, "script -qec '%s leave --force' /dev/null" % KEELFS, "the last member")  # only a terminal shows that
+    member.say("script -qec '%s leave --force' /dev/null" % KEELFS, "the last member")  # only a terminal shows that
 
 
 def register():
@@ -86,4 +83,4 @@ def register():
 
 if __name__ == "__main__":
     register()
-    package_test.main(__doc__)
+    packages.main(__doc__)

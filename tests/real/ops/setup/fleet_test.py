@@ -13,7 +13,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from harness import joined, rig, tap
-from harness.joined import machines
+from harness.joined import form, machines
 from harness.tap import expect, expect_equal, test
 
 SILENCE = 10 * tap.SLOW
@@ -37,11 +37,6 @@ def listed(member, what):
 
 def mount_names(member):
     return sorted(m["name"] for m in listed(member, "machine") if m["kind"] != "member")
-
-
-def form(first, *others):
-    for member, token in zip(others, first.init("--tokens", str(len(others)))):
-        member.join(first, token)
 
 
 def join_at_once(fleet, members, token):

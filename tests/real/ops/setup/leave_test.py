@@ -8,12 +8,10 @@ import re
 import shlex
 import shutil
 
-from harness import rig, tap
+from harness import ROOT, rig, tap
+from harness.fake_systemctl import machine_with_systemd
 from harness.joined import machines
 from harness.tap import expect, expect_equal, test
-from lone_program_test import SOURCE, machine_with_systemd
-
-tap.TESTS.clear()  # those of the imported file
 
 INIT = ("init", "--address", "127.0.0.1", "--no-start")
 WANTS = "etc/systemd/system/multi-user.target.wants/"
@@ -103,7 +101,7 @@ def leave_works_if_its_record_cannot_be_written(_):
 
 def may_start(m, **variables):
     """Runs the server as its unit does. If it gets as far as its flags, it ends there."""
-    name = re.search(r"Environment=(\w+)=%n", (SOURCE / "packaging/keelfs.service.in").read_text())[1]
+    name = re.search(r"Environment=(\w+)=%n", pathlib.Path(ROOT, "packaging/keelfs.service.in").read_text())[1]
     before = m.environment
     m.environment = {**before, name: "keelfs.service", **variables}
     m.environment["KEELFS_MOUNT"] = m.mount

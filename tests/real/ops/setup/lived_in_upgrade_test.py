@@ -1,23 +1,15 @@
 #!/usr/bin/env -S PYTHONPATH=tests python3
 # test: "lived_in_upgrade" tier=systemd seconds=1200
 """Upgrades the cluster of lived_in.py from the previous release and takes it back, as UPGRADE.md says, while every machine
-writes, and asks its shared nginx and HAProxy. The output is a transcript. It takes the same variables as package_test.py."""
+writes, and asks its shared nginx and HAProxy. The output is a transcript. It takes the variable of harness/packages.py."""
 
 import functools
 import json
 
-from harness import release, tap
+from harness import lived_in, packages, release, tap
 from harness.machine_writers import WRITERS, await_writes, expect_all_writes, start_writers
+from harness.packages import NEEDS, current_packages, previous_packages, released
 from harness.tap import expect_equal, test
-import lived_in
-import package_test
-from leader_kinds_test import released
-from leader_test import NEEDS
-from share_seeding_test import confirm
-from systemd_test import boot, eventually, say
-from units_test import current_packages
-
-tap.TESTS.clear()  # those of the imported files
 
 # For each shared service: its check, its port, and the command that makes it answer with a word.
 DAEMONS = {
@@ -36,18 +28,18 @@ DAEMON_PIDS = "systemctl show -P MainPID " + " ".join(DAEMONS)
 
 def edit_daemons(c, m):
     for _, port, edit in DAEMONS.values():
-        say(m, edit % c.word)
+        m.say(edit % c.word)
     for each in c.all:
         for _, port, _ in DAEMONS.values():
-            eventually(each, "curl -s localhost:%d | grep -x %s" % (port, c.word), 120)
+            each.eventually("curl -s localhost:%d | grep -x %s" % (port, c.word), 120)
 
 
 def share_daemons(c):
     """Returns the pids of each machine's daemons."""
     for m in c.all:
-        say(m, "systemctl -q enable --now " + " ".join(DAEMONS))
+        m.say("systemctl -q enable --now " + " ".join(DAEMONS))
         for name, (check, _, _) in DAEMONS.items():
-            say(m, "keelfs share %s --check '%s' --yes" % (name, check))
+            m.say("keelfs share %s --check '%s' --yes" % (name, check))
     edit_daemons(c, c.n1)
     for m in c.all:
         m.put("/root/asker", ASKER)
@@ -63,14 +55,14 @@ def expect_no_outage(pids):
 
 
 def install_packages(paths, m):
-    package_test.copy_packages(m, *paths)
-    if "Then confirm with" in say(m, "apt-get install -qy --allow-downgrades /tmp/new/*.deb 2>&1 && rm -r /tmp/new"):
-        say(m, "systemctl try-restart keelfs keelfs-mount 'keelfs-agent@*' 'keelfs-render@*' keelfs-report")
+    m.put_packages(paths)
+    if "Then confirm with" in m.say("apt-get install -qy --allow-downgrades /tmp/new/*.deb 2>&1 && rm -r /tmp/new"):
+        m.say("systemctl try-restart keelfs keelfs-mount 'keelfs-agent@*' 'keelfs-render@*' keelfs-report")
 
 
 def install_program(path, m):
-    lived_in.install_program(m, path)
-    say(m, "systemctl try-restart keelfs keelfs-mount && systemctl try-restart 'keelfs-agent@*'")
+    m.install_program(path)
+    m.say("systemctl try-restart keelfs keelfs-mount && systemctl try-restart 'keelfs-agent@*'")
 
 
 def problems(m):
@@ -87,50 +79,50 @@ def expect_all_well(c, known):
     for m, codes in known.items():
         m.run("keelfs status", any_status=True, say=True)
         tap.wait_until(lambda: problems(m) <= codes, 60, "a status without new problems on " + m.name, pause=3)
-        say(m, "! systemctl --failed | grep keelfs")
+        m.say("! systemctl --failed | grep keelfs")
     expect_all_writes(c)
 
 
 def hand_over(c):
     """No step restarts the elections, so a candidate of one release starts its service with the other."""
     leader, = [m for m in c.all if m.run("systemctl is-active scheduler", any_status=True) == "active\n"]
-    say(leader, "systemctl stop keelfs-leader@scheduler && systemctl start keelfs-leader@scheduler")
+    leader.say("systemctl stop keelfs-leader@scheduler && systemctl start keelfs-leader@scheduler")
     c.wait_for(lived_in.election)
-    say(leader, "! systemctl is-active scheduler")
+    leader.say("! systemctl is-active scheduler")
 
 
 def roll(c, install):
     """Also undoes a deletion that the other release has recorded."""
     before = version(c.n1)
-    say(c.n1, "keelfs snapshot save /var/backups/%s.db" % before)
-    say(c.n1, "mkdir -p /cluster/notes && keelfs put /notes/file %s && rm /cluster/notes/file" % before)
+    c.n1.say("keelfs snapshot save /var/backups/%s.db" % before)
+    c.n1.say("mkdir -p /cluster/notes && keelfs put /notes/file %s && rm /cluster/notes/file" % before)
     for m in *c.all, c.standby:
         await_writes(c)
         install(m)
-        eventually(m, "keelfs status", 120)
+        m.eventually("keelfs status", 120)
         if m is c.n2:
             c.probe()  # with members of both releases
             edit_daemons(c, c.n3)
     for m in c.all:
-        say(m, "systemctl restart 'keelfs-agent@*' 'keelfs-register@*'" if before == release.PREVIOUS else BACK)
+        m.say("systemctl restart 'keelfs-agent@*' 'keelfs-register@*'" if before == release.PREVIOUS else BACK)
     for m in c.n1, c.standby:
-        eventually(m, "keelfs status | grep -wF %s && ! keelfs status | grep -wF %s" % (version(m), before))
+        m.eventually("keelfs status | grep -wF %s && ! keelfs status | grep -wF %s" % (version(m), before))
     await_writes(c)
-    confirm(c.n1, "keelfs undo /cluster/notes")
-    say(c.n1, "grep -x %s /cluster/notes/file" % before)
+    c.n1.confirm("keelfs undo /cluster/notes")
+    c.n1.say("grep -x %s /cluster/notes/file" % before)
 
 
 def upgrade_and_go_back(base, install, previous, current):
-    c = lived_in.Cluster(base, functools.partial(install, previous))
+    c = lived_in.FeaturesInUse(base, functools.partial(install, previous))
     expect_equal(version(c.n1), release.PREVIOUS)
     for m in c.all:
         start_writers(m)
     c.probe()
     pids = share_daemons(c)
     for m in *c.all, c.standby:
-        eventually(m, "keelfs status", 120)
+        m.eventually("keelfs status", 120)
     known = {m: problems(m) for m in (*c.all, c.standby)}
-    say(c.n1, "chmod 755 /cluster/services")  # the changelog's step, because it has a key that is no registration
+    c.n1.say("chmod 755 /cluster/services")  # the changelog's step, because it has a key that is no registration
     for step, files in ("upgrade", current), ("go back", previous):
         tap.note("=== " + step)
         roll(c, functools.partial(install, files))
@@ -141,14 +133,13 @@ def upgrade_and_go_back(base, install, previous, current):
     for m in c.n3, c.web:
         m.run("systemctl stop " + WRITERS)
         m.close()
-        boot(m)
+        m.boot()
     expect_all_well(c, known)
 
 
 @test(limit=600, needs=NEEDS, soak="boots machines")
 def packages_upgrade_and_go_back_without_a_loss(base):
-    current = current_packages()
-    upgrade_and_go_back(base, install_packages, list(package_test.previous_packages(base, current)), current)
+    upgrade_and_go_back(base, install_packages, previous_packages(base), current_packages())
 
 
 @test(limit=600, needs=NEEDS, soak="boots machines")
@@ -157,4 +148,4 @@ def the_program_upgrades_and_goes_back_without_a_loss(base):
 
 
 if __name__ == "__main__":
-    package_test.main(__doc__)
+    packages.main(__doc__)

@@ -8,22 +8,16 @@ import signal
 import subprocess
 
 from harness import joined, release, rig, tap
-from harness.joined import machines
+from harness.clones import COPY, copy_of, edit_settings, expect_no_start
+from harness.joined import form, machines
 from harness.ports import own_network
 from harness.tap import expect, expect_equal, test
 
 SLOW = "it waits for several members to join"
-COPY = "this machine is a copy of another machine"
 
 
 def contains(text, part):
     expect(part in text, "%r is not in:\n%s" % (part, text))
-
-
-def cluster(*members):
-    tokens = members[0].init("--tokens", str(len(members) - 1))
-    for member, token in zip(members[1:], tokens):
-        member.join(members[0], token)
 
 
 def place(m, host, port=None):
@@ -37,12 +31,6 @@ def move(m, host, *flags, port=None):
     return m.run("move", "--address", host, "--port", str(m.port), *flags)
 
 
-def edit(m, old, new):
-    for name in os.listdir(m.root + "/etc/keelfs"):
-        if name.endswith(".env"):
-            m.write("etc/keelfs/" + name, m.read("etc/keelfs/" + name).replace(old, new))
-
-
 def expect_recorded(*members):
     """Every member lists these addresses, and has them in its files."""
     wanted = sorted((m.name, "%s:%d" % (m.url.rsplit(":", 1)[0], m.port + 1), m.url) for m in members)
@@ -51,30 +39,6 @@ def expect_recorded(*members):
                        == wanted, 60, "the new URLs on " + m.name, pause=0.1)
         tap.wait_until(lambda: sorted(m.read(m.pki + "/members").split(",")) == sorted(o.address for o in members), 60,
                        "the list of members on " + m.name, pause=0.1)
-
-
-def copy_of(m, name):
-    """Copies a machine's disk, while its service is paused."""
-    copy = joined.Machine(os.path.dirname(m.root), name)
-    running = m.process.poll() is None
-    if running:
-        m.process.send_signal(signal.SIGSTOP)
-    for folder in ("/etc", "/var"):
-        if os.path.exists(m.root + folder):
-            shutil.copytree(m.root + folder, copy.root + folder)
-    if running:
-        m.process.send_signal(signal.SIGCONT)
-    os.mkdir(copy.mount)
-    edit(copy, m.root, copy.root)
-    copy.command = m.command.replace(m.root, copy.root).replace(os.path.realpath(m.binary), copy.binary)
-    return copy
-
-
-def expect_no_start(copy):
-    copy.launch()
-    expect_equal(tap.ended(copy.process, 30), 2, "the exit status of the copy's service\n" + copy.log())
-    contains(copy.log(), COPY)
-    expect_equal(rig.mounts_at(copy.mount), [], "the copy's mounts")
 
 
 def reads(m, name, text):
@@ -87,7 +51,7 @@ def reads(m, name, text):
 @test(limit=120)
 def all_members_move_at_once_and_the_mount_follows(_):
     n1, n2, web, early, n3 = machines("n1", "n2", "web", "early", "n3")
-    cluster(n1, n2)
+    form(n1, n2)
     for m in (web, early):
         m.join(n1, n1.token("--mount-only"), "--mount-only")
     contains(web.run("move", status=128), "--member")
@@ -113,7 +77,7 @@ def all_members_move_at_once_and_the_mount_follows(_):
 @test(limit=240, soak=SLOW)
 def five_members_find_each_other_through_one_and_can_swap_addresses(_):
     members = machines("n1", "n2", "n3", "n4", "n5")
-    cluster(*members)
+    form(*members)
     for m in members:
         m.stop()
     n1, n2, n3 = members[:3]
@@ -138,7 +102,7 @@ def five_members_find_each_other_through_one_and_can_swap_addresses(_):
 def a_running_member_replaces_its_placeholder(_):
     """When members swap addresses, one with an outdated list can write the placeholder late."""
     n1, = machines("n1")
-    cluster(n1)
+    form(n1)
     member = n1.run("member", "list").split(",")[0]
     for _ in range(2):  # the check at startup can account for one
         n1.run("member", "update", member, "--peer-urls", "https://moved-%s.invalid:2380" % member)
@@ -148,7 +112,7 @@ def a_running_member_replaces_its_placeholder(_):
 @test(limit=240, soak=SLOW)
 def a_member_that_missed_a_move_makes_a_quorum_with_the_moved_one(_):
     n1, n2, n3 = machines("n1", "n2", "n3")
-    cluster(n1, n2, n3)
+    form(n1, n2, n3)
     n3.stop()
     n1.stop()
     move(n1, "127.0.0.2")
@@ -164,7 +128,7 @@ def a_copy_cannot_remove_an_original_that_only_raft_reaches(_):
     if os.readlink("/proc/self/ns/net") == FIRST_NETWORK:
         raise tap.Skip("no network namespace can be made here")
     n1, n2 = machines("n1", "n2")
-    cluster(n1, n2)
+    form(n1, n2)
     subprocess.run(["nft", "add table inet t; add chain inet t c { type filter hook input priority 0; }; "
                     "add rule inet t c tcp dport %d drop" % (n2.port + 2)], check=True)
     try:
@@ -178,13 +142,13 @@ def a_copy_cannot_remove_an_original_that_only_raft_reaches(_):
 @test(limit=120)
 def a_copy_of_a_member_does_not_act_as_the_original(_):
     n1, n2 = machines("n1", "n2")
-    cluster(n1, n2)
+    form(n1, n2)
     copy = copy_of(n2, "copy")
     token = n1.token()
     for words in (["leave"], ["move", "--address", "127.0.0.2"], ["init"], ["join", n1.address, token]):
         contains(copy.run(*words, status=1), COPY)
     expect_no_start(copy)
-    edit(copy, "127.0.0.1", "127.0.0.2")
+    edit_settings(copy, "127.0.0.1", "127.0.0.2")
     expect_no_start(copy)
     expect_recorded(n1, n2)
     copy.run("leave", "--force")
@@ -196,7 +160,7 @@ def a_copy_of_a_member_does_not_act_as_the_original(_):
 @test(limit=240, soak=SLOW)
 def a_copy_replaces_an_original_that_is_off_and_then_is_the_original(_):
     n1, n2, n3 = machines("n1", "n2", "n3")
-    cluster(n1, n2, n3)
+    form(n1, n2, n3)
     n3.stop()
     copy = copy_of(n3, "copy")
     copy.name = "n3"

@@ -11,12 +11,9 @@ import subprocess
 import time
 
 from harness import h2, joined, metrics, rig, tap
-from harness.joined import machines
+from harness.clones import copy_of, expect_no_start
+from harness.joined import form, machines
 from harness.tap import expect, expect_equal, test
-from fleet_test import form
-from move_test import copy_of, expect_no_start
-
-tap.TESTS.clear()  # those of the imported files
 
 FIELDS = dict(clock=1, files=2, record=3, site=4, uptime=5, time=6, expires=7, failed_save=8, version=9, services=10)
 INTERVALS = "it waits for several intervals"

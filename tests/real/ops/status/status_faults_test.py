@@ -18,9 +18,8 @@ import time
 
 from harness import certs, release, rig, tap
 from harness.tap import expect, expect_equal
-from package_test import wires
-
-tap.TESTS.clear()  # package_test's own
+from torture import wires
+from torture.wires import Wires
 
 QUOTA = 16 << 20
 
@@ -64,7 +63,7 @@ class Cluster:
     def __init__(self, base, kind, program=None):
         rig.need_root("network namespaces")
         self.base, self.kind, self.program, self.flags = base, kind, program or rig.keelfs(), []
-        self.net = wires.Wires(3)
+        self.net = Wires(3)
         self.members = self.n1, self.n2, self.n3 = [Member(self, n) for n in (1, 2, 3)]
         tap.AT_END.insert(0, self.close)
         self.endpoints = [] if kind == "init" else [m.url for m in self.members]

@@ -1,7 +1,7 @@
 #!/usr/bin/env -S PYTHONPATH=tests python3
 # test: "status_services" tier=systemd seconds=1200
 """`keelfs status` accounts for this machine's units, under a real systemd. Each fault is followed by the remedy as it
-is printed. The output is a transcript. It takes the same variables as package_test.py."""
+is printed. The output is a transcript. It takes the variable of harness/packages.py."""
 
 import collections
 import json
@@ -9,15 +9,10 @@ import re
 import shlex
 import time
 
-from harness import rig, tap
+from harness import packages, tap
+from harness.fleet import Fleet
 from harness.tap import expect, expect_equal, test
-import package_test
-from leader_test import install
-from package_test import wires
-from systemd_test import eventually, invitation, reboot, say
-from units_test import make_machines
-
-tap.TESTS.clear()  # those of the imported files
+from torture import wires
 
 with_machines = test(limit=600, needs=("ip", "nft", "nsenter", "unshare"), soak="boots machines")
 
@@ -53,10 +48,9 @@ def add_units(m):
 
 def start(base, *names):
     """Returns the machines. The first one is a cluster."""
-    rig.need_root("to boot a machine")
-    ms = make_machines(base, *names)
+    ms = Fleet(packages.system(base), *names)
     for m in ms:
-        install(m)
+        m.install_program()
         m.run("ln -s /usr/local/bin/keelfs /usr/bin/")
     ms[0].run("keelfs init --tokens 0 && mkdir /root/site && echo 1 >/root/site/page")
     return ms
@@ -64,7 +58,7 @@ def start(base, *names):
 
 def start_with_mount(base):
     n1, web = start(base, "n1", "web")
-    web.run(invitation(n1, " --mount-only --prefix /"))
+    web.run(n1.invitation(" --mount-only --prefix /"))
     add_units(web)
     n1.run(DEPLOY)
     is_ok(web, share="running", agent="running", leader="leading", register="running", render="running")
@@ -101,13 +95,13 @@ def follow(m, fix, *beginnings):
     """Runs the fix's commands that begin with these words. Those of keelfs may ask, and so get a terminal."""
     for beginning in beginnings:
         command = re.search(re.escape(beginning) + "[^;]*", fix)[0]
-        say(m, "echo y | script -qec %s /dev/null" % shlex.quote(command) if command.startswith("keelfs") else command)
+        m.say("echo y | script -qec %s /dev/null" % shlex.quote(command) if command.startswith("keelfs") else command)
 
 
 def break_and_repair(m, unit, fault, pattern, repair):
-    say(m, fault)
+    m.say(fault)
     fix = reports(m, "unit_failed", unit + ".*" + pattern)
-    say(m, repair)
+    m.say(repair)
     follow(m, fix, "systemctl restart")
     is_ok(m)
 
@@ -117,15 +111,15 @@ def a_broken_share_is_a_warning_until_its_remedy_is_run(base):
     m, = start(base, "n1")
     add_share(m)
     is_ok(m, share="running")
-    say(m, "keelfs status", "Services:     keelfs-share@app: running")
+    m.say("keelfs status", "Services:     keelfs-share@app: running")
 
-    say(m, "echo typo >/etc/app/conf")
+    m.say("echo typo >/etc/app/conf")
     follow(m, reports(m, "reload_failed", "app"), "keelfs share", "systemctl reload-or-restart")
     is_ok(m, share="running")
 
-    say(m, "echo typo >/etc/app/conf")
-    reboot(m)
-    eventually(m, "systemctl is-failed app")
+    m.say("echo typo >/etc/app/conf")
+    m.reboot()
+    m.eventually("systemctl is-failed app")
     fix = reports(m, "shared_service_failed", "app has failed")
     reports(m, "share_held_back", "only on this machine")
     follow(m, fix, "systemctl reset-failed", "keelfs share")
@@ -135,21 +129,21 @@ def a_broken_share_is_a_warning_until_its_remedy_is_run(base):
 
     for fault in "rm -r /cluster/etc/app", "mv /cluster/etc/app /cluster/etc/old", "rm -r /cluster/etc":
         for way_out in "keelfs undo", "keelfs share":
-            say(m, "rm -rf /cluster/etc/old; " + fault)
+            m.say("rm -rf /cluster/etc/old; " + fault)
             follow(m, reports(m, "share_lost_track", "/etc/app .*missing or empty in the cluster"), way_out)
-            eventually(m, "grep -x good /etc/app/conf && grep -x good /cluster/etc/app/conf")
+            m.eventually("grep -x good /etc/app/conf && grep -x good /cluster/etc/app/conf")
             is_ok(m, share="running")
 
-    say(m, "echo SOURCE=/clustr >>/etc/default/keelfs && systemctl restart keelfs-share@app")
+    m.say("echo SOURCE=/clustr >>/etc/default/keelfs && systemctl restart keelfs-share@app")
     reports(m, "share_stalled", "/clustr")
-    say(m, "sed -i '$s/SOURCE=./DIRECTORY=/' /etc/default/keelfs && ! systemctl restart keelfs-share@app")
+    m.say("sed -i '$s/SOURCE=./DIRECTORY=/' /etc/default/keelfs && ! systemctl restart keelfs-share@app")
     fix = reports(m, "share_not_started", "keelfs-share@app")
-    say(m, "sed -i '$d' /etc/default/keelfs")
+    m.say("sed -i '$d' /etc/default/keelfs")
     follow(m, fix, "systemctl restart")
     is_ok(m, share="running")
 
     add_service(m, "app", "ExecStart=sh -c 'sleep 3; exit 1'\nRestart=always")
-    say(m, "systemctl restart app")
+    m.say("systemctl restart app")
     follow(m, reports(m, "shared_service_failed", "keeps restarting"), "systemctl stop")
     is_ok(m, share="idle")
 
@@ -162,16 +156,16 @@ def deliberate_stops_and_jobs_are_no_warning(base):
     m.put("/etc/systemd/system/app.service.d/starts.conf", "[Unit]\nStartLimitIntervalSec=0\n")
     for action in "exit 143", "exit 1", "":
         add_service(m, "app", "ExecStart=sh -c 'trap \"%s\" TERM; touch /run/up; sleep 1d & wait'\nTimeoutStopSec=1" % action)
-        say(m, "rm -f /run/up; systemctl restart app; until [ -e /run/up ]; do sleep 0.1; done; systemctl stop app")
-        say(m, "systemctl is-failed app && systemctl start keelfs-reload@app && keelfs status >/dev/null")
-    say(m, "systemctl start app && systemctl kill -s KILL app")
+        m.say("rm -f /run/up; systemctl restart app; until [ -e /run/up ]; do sleep 0.1; done; systemctl stop app")
+        m.say("systemctl is-failed app && systemctl start keelfs-reload@app && keelfs status >/dev/null")
+    m.say("systemctl start app && systemctl kill -s KILL app")
     reports(m, "shared_service_failed", "has failed")
     add_service(m, "app", "Type=oneshot\nExecStart=false")
-    say(m, "! systemctl start app && systemctl start keelfs-reload@app && keelfs status", "app has failed")
+    m.say("! systemctl start app && systemctl start keelfs-reload@app && keelfs status", "app has failed")
     add_service(m, "app", "ExecStart=sleep 3\nRestart=always")
-    say(m, "systemctl reset-failed app; systemctl start app")
-    eventually(m, "[ $(systemctl show -P NRestarts app) -ge 2 ]")
-    say(m, "keelfs status >/dev/null && systemctl stop keelfs-share@app && keelfs status >/dev/null")
+    m.say("systemctl reset-failed app; systemctl start app")
+    m.eventually("[ $(systemctl show -P NRestarts app) -ge 2 ]")
+    m.say("keelfs status >/dev/null && systemctl stop keelfs-share@app && keelfs status >/dev/null")
     follow(m, reports(m, "unit_stopped", "share@app", "note"), "systemctl start")
     is_ok(m, share="running")
 
@@ -187,9 +181,9 @@ def a_stop_counts_as_deliberate_only_if_it_was_requested(base):
             ("Type=notify\nNotifyAccess=all\nExecStart=bash /root/daemon", "kill -USR1 $(systemctl show -P MainPID app)"),
             ("Type=forking\nGuessMainPID=no\nExecStart=sh -c 'sleep 1d &'\nExecStop=false", "systemctl kill app")):
         add_service(m, "app", unit)
-        say(m, "systemctl restart app && systemctl stop app && systemctl is-failed app")
+        m.say("systemctl restart app && systemctl stop app && systemctl is-failed app")
         reports(m, "shared_service_failed", "did not stop cleanly", "note")
-        say(m, "systemctl start app && " + failure)
+        m.say("systemctl start app && " + failure)
         reports(m, "shared_service_failed", "has failed")
 
 
@@ -205,14 +199,14 @@ def a_broken_unit_is_a_warning_until_its_remedy_is_run(base):
     break_and_repair(m, RENDER, "rm -r /etc/pool", "/etc/pool", "mkdir /etc/pool")
     break_and_repair(m, RENDER, "touch /refused; echo 1 >/cluster/app/new", "check", "rm /refused; keelfs del /app/new")
 
-    say(m, "rm -r /etc/site")
+    m.say("rm -r /etc/site")
     reports(m, "unit_failed", "/etc/site is missing; deploy it again")
-    say(n1, DEPLOY)
+    n1.say(DEPLOY)
     is_ok(m)
 
-    say(m, "touch /broken; systemctl kill -s KILL one")
+    m.say("touch /broken; systemctl kill -s KILL one")
     reports(m, "elected_service_failed", "one")
-    say(m, "rm /broken")
+    m.say("rm /broken")
     is_ok(m, leader="leading")
 
     tap.note("=== the client port is closed")
@@ -223,44 +217,44 @@ def a_broken_unit_is_a_warning_until_its_remedy_is_run(base):
     is_ok(m, leader="leading")
 
     tap.note("=== the machine loses its rights")
-    say(n1, "keelfs machine set web --prefix /etc/")
-    say(m, "systemctl restart " + " ".join(CLIENTS))
+    n1.say("keelfs machine set web --prefix /etc/")
+    m.say("systemctl restart " + " ".join(CLIENTS))
     for unit in CLIENTS:
         reports(m, "unit_failed", unit)
-    say(n1, "keelfs machine set web --prefix /")
+    n1.say("keelfs machine set web --prefix /")
     is_ok(m, leader="leading")
 
 
 @with_machines
 def units_that_wait_or_use_another_cluster_are_no_warning(base):
     _, m = start_with_mount(base)
-    say(m, "touch /sick")
+    m.say("touch /sick")
     is_ok(m, register="waiting", render="waiting")
-    say(m, "systemctl stop " + REGISTER)
+    m.say("systemctl stop " + REGISTER)
     follow(m, reports(m, "unit_stopped", REGISTER, "note"), "systemctl start")
-    say(m, "! keelfs status -w json | grep unit_stopped")
-    say(m, "systemctl stop keelfs-mount")
+    m.say("! keelfs status -w json | grep unit_stopped")
+    m.say("systemctl stop keelfs-mount")
     expect("undo" not in reports(m, "share_stalled", "app"), "an intact directory is to be undone")
-    say(m, "systemctl start keelfs-mount")
-    say(m, "systemctl stop app " + LEADER)
+    m.say("systemctl start keelfs-mount")
+    m.say("systemctl stop app " + LEADER)
     is_ok(m, register="stopped", leader="stopped")
-    say(m, "echo ETCDCTL_ENDPOINTS=http://127.0.0.1:9 >>/etc/keelfs/render/pool.env && systemctl restart " + RENDER)
+    m.say("echo ETCDCTL_ENDPOINTS=http://127.0.0.1:9 >>/etc/keelfs/render/pool.env && systemctl restart " + RENDER)
     reports(m, "unit_failed", RENDER, "note")
-    say(m, "keelfs status")
+    m.say("keelfs status")
 
 
 @with_machines
 def units_pick_up_a_new_setup(base):
     n1, m = start_with_mount(base)
-    say(m, "keelfs leave")
-    reboot(m)
-    eventually(m, "systemctl is-active " + REGISTER)
-    m.run(invitation(n1, " --mount-only --prefix /") + " --name again")
+    m.say("keelfs leave")
+    m.reboot()
+    m.eventually("systemctl is-active " + REGISTER)
+    m.run(n1.invitation(" --mount-only --prefix /") + " --name again")
     is_ok(m, agent="running", leader="leading", register="running", render="running")
-    eventually(n1, "ls /cluster/app/web /cluster/deploy/site/machines/again")
+    n1.eventually("ls /cluster/app/web /cluster/deploy/site/machines/again")
     follow(m, reports(m, "share_off", "app", "note"), "systemctl enable")
     is_ok(m, share="running")
-    say(m, "! keelfs status -w json | grep share_off")
+    m.say("! keelfs status -w json | grep share_off")
 
 
 def collect_warnings(ms, phase):
@@ -276,7 +270,7 @@ def collect_warnings(ms, phase):
 def routine_work_raises_no_false_alarm(base):
     ms = n1, *others = start(base, "n1", "n2", "n3")
     for m in others:
-        m.run(invitation(n1))
+        m.run(n1.invitation())
     for m in ms:
         add_units(m)
         add_service(m, "monitor", "ExecStart=sh -c 'while sleep 1; do keelfs status --everywhere -w json >>/root/seen; done'")
@@ -290,7 +284,7 @@ def routine_work_raises_no_false_alarm(base):
         n1.run(command)
         tap.expect_rate(not collect_warnings(ms, phase), "a warning during " + phase)
     for m in ms:
-        reboot(m)
+        m.reboot()
         is_ok(m, share="running", register="running")
     codes = collect_warnings(ms, "a rolling reboot")
     expect_equal(codes & {"reload_failed", "shared_service_failed", "elected_service_failed", "service_failed",
@@ -312,38 +306,38 @@ def a_member_shows_each_kind_of_failure_on_another_machine(base):
             ("echo TTL=1 >/etc/keelfs/leader/one.env; systemctl restart --no-block " + LEADER,
              "the elected service one does not work", "rm /etc/keelfs/leader/one.env")):
         m.run("mkdir -p /etc/keelfs/leader")
-        say(m, fault)
+        m.say(fault)
         began = time.monotonic()
         fix = reports(n1, "service_failed", "^%s on web$" % text, "note")
         tap.note("after %.0f s" % (time.monotonic() - began))
-        say(n1, "keelfs status | grep -E '^(OK here|Warn)' && ! keelfs status --everywhere >/dev/null")
-        say(m, repair)
+        n1.say("keelfs status | grep -E '^(OK here|Warn)' && ! keelfs status --everywhere >/dev/null")
+        m.say(repair)
         follow(m, fix, "systemctl")
-        eventually(n1, "keelfs status --everywhere >/dev/null")
-    say(m, "rm -r /etc/site")
+        n1.eventually("keelfs status --everywhere >/dev/null")
+    m.say("rm -r /etc/site")
     reports(n1, "service_failed", "the agent of site does not work on web", "note")
-    say(n1, DEPLOY)
-    eventually(n1, "keelfs status --everywhere >/dev/null")
+    n1.say(DEPLOY)
+    n1.eventually("keelfs status --everywhere >/dev/null")
 
     tap.note("=== while nothing changes, the reporter starts no process")
     is_ok(m, leader="leading", register="running", render="running")
     faults = "cut -d ' ' -f 11 /proc/$(systemctl show -P MainPID keelfs-report)/stat"  # of its children
-    eventually(m, "a=$(%s); systemd-run -q true; mount -t tmpfs x /mnt; umount /mnt; sleep 9; [ $a = $(%s) ]" % (faults, faults))
+    m.eventually("a=$(%s); systemd-run -q true; mount -t tmpfs x /mnt; umount /mnt; sleep 9; [ $a = $(%s) ]" % (faults, faults))
 
     tap.note("=== a service that takes its own lock lacks no election")
-    say(n1, "systemd-run -q -u scheduler keelfs lock --fence /leaders/scheduler -- sleep infinity")
-    eventually(n1, "keelfs status | grep 'scheduler on n1'")
-    say(n1, "keelfs status && systemctl stop scheduler")
+    n1.say("systemd-run -q -u scheduler keelfs lock --fence /leaders/scheduler -- sleep infinity")
+    n1.eventually("keelfs status | grep 'scheduler on n1'")
+    n1.say("keelfs status && systemctl stop scheduler")
 
     tap.note("=== a service that runs without its election, and a stopped reporter")
     add_service(n1, "one", "ExecStart=sleep infinity")
-    say(n1, "keelfs status >/dev/null && systemctl start one")
+    n1.say("keelfs status >/dev/null && systemctl start one")
     fix = reports(n1, "election_missing", "^one runs")
-    say(n1, "systemctl mask keelfs-leader@one && keelfs status >/dev/null && systemctl unmask keelfs-leader@one")
-    say(n1, fix.split(",")[0] + " && keelfs status >/dev/null")
-    say(m, "systemctl stop keelfs-report")
-    eventually(n1, "keelfs status | grep 'keelfs-share@app: not reported by web'")
+    n1.say("systemctl mask keelfs-leader@one && keelfs status >/dev/null && systemctl unmask keelfs-leader@one")
+    n1.say(fix.split(",")[0] + " && keelfs status >/dev/null")
+    m.say("systemctl stop keelfs-report")
+    n1.eventually("keelfs status | grep 'keelfs-share@app: not reported by web'")
 
 
 if __name__ == "__main__":
-    package_test.main(__doc__)
+    packages.main(__doc__)

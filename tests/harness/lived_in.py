@@ -2,14 +2,10 @@
 
 Each function in FEATURES uses one feature as a user would, and raises tap.Failure if it does not work yet."""
 
-import re
-
-from harness import tap
+from harness import packages, tap
+from harness.fleet import Fleet
+from harness.machines import Machine
 from harness.tap import expect_equal
-from leader_test import install
-from package_test import wires
-from systemd_test import invitation, say
-from units_test import make_machines
 
 AVAILABLE = " --mount-options consistency=available"
 SERVICE = """[Unit]
@@ -54,38 +50,32 @@ def furnish(m):
     m.put("/etc/keelfs/register/app.env", "KEY=/services/app/{0}\nVALUE={0}:80\n".format(m.name))
     m.put("/etc/keelfs/render/pool.env",
           "PREFIX=/services/app/\nTO=/etc/pool\nEACH={name} {value}\nRELOAD=cp /etc/pool /etc/pool.loaded\n")
-    say(m, "systemctl -q enable --now keelfs-{share@app,leader@scheduler,register@app,render@pool} app watcher")
-    say(m, "keelfs agent add site --directory /etc/site --install files --reload 'cat /etc/site/* >/etc/site.loaded || :'")
+    m.say("systemctl -q enable --now keelfs-{share@app,leader@scheduler,register@app,render@pool} app watcher")
+    m.say("keelfs agent add site --directory /etc/site --install files --reload 'cat /etc/site/* >/etc/site.loaded || :'")
 
 
-def install_program(m, program=None):
-    install(m, program)
-    m.run("ln -sf /usr/local/bin/keelfs /usr/bin/")
-
-
-class Cluster:
-    def __init__(self, base, install_on=install_program):
-        *self.all, self.standby = make_machines(base, "n1", "n2", "n3", "web", "standby")
+class FeaturesInUse:
+    def __init__(self, base, install_on=Machine.install_program):
+        *self.all, self.standby = fleet = Fleet(packages.system(base), "n1", "n2", "n3", "web", "standby")
         n1, n2, n3, web = self.n1, self.n2, self.n3, self.web = self.all
         self.members, self.rounds, self.word = [n1, n2, n3], 0, ""
         for m in *self.all, self.standby:
             install_on(m)
         for m in self.members:
             m.put("/etc/default/keelfs", "KEELFS_BACKUP_INTERVAL=10s\nKEELFS_BACKUP_KEEP=3\n")
-        for m, join in zip((n2, n3), re.findall(r"keelfs join .*", say(n1, "keelfs init" + AVAILABLE)), strict=True):
-            say(m, join + AVAILABLE)
-        say(web, invitation(n1, " --mount-only") + " --mount-options cache_dir=/var/cache/keelfs")
-        say(n1, "mkdir /cluster/{conf,team} && echo 0 >/cluster/conf/value && keelfs quota set /team/ 64KiB")
+        fleet.form_cluster(3, AVAILABLE)
+        web.say(n1.invitation(" --mount-only") + " --mount-options cache_dir=/var/cache/keelfs")
+        n1.say("mkdir /cluster/{conf,team} && echo 0 >/cluster/conf/value && keelfs quota set /team/ 64KiB")
         for m in self.all:
             furnish(m)
         n2.put("/etc/keelfs/backup-copy.env", 'COMMAND=cp "$BACKUP" /srv/copy\n')
-        say(n2, "systemctl -q enable --now keelfs-backup-copy.timer")
-        say(self.standby, "keelfs init --tokens 0 --mount-options ro")
+        n2.say("systemctl -q enable --now keelfs-backup-copy.timer")
+        self.standby.say("keelfs init --tokens 0 --mount-options ro")
         self.add_clients()
 
     def add_clients(self):
         for issuer, name, access in (self.n1, "team", "/team/"), (self.n1, "from", "/ --read-only"), (self.standby, "to", "/"):
-            say(issuer, "keelfs cert issue {0} /root/{0} --prefix {1}".format(name, access))
+            issuer.say("keelfs cert issue {0} /root/{0} --prefix {1}".format(name, access))
             for path in issuer.run("ls /root/%s/*" % name).split():
                 self.web.put(path, issuer.run("cat " + path))
         client = "keelfs --endpoints %s " % self.web.run("cat /root/team/endpoints").strip()
@@ -93,8 +83,8 @@ class Cluster:
         add_service(self.web, "team", "StandardOutput=append:/run/team.seen", "ExecStart=%s watch /team/value" % self.team)
         add_service(self.web, "mirror", "RestartPreventExitStatus=4",
                     "ExecStart=%s make-mirror --standby --prefix / %s https://%s:2379" % (
-                        client + credential("from"), credential("to", "--dest-"), wires.Wires.address(5)))
-        say(self.web, "systemctl -q enable --now mirror team")
+                        client + credential("from"), credential("to", "--dest-"), self.standby.address))
+        self.web.say("systemctl -q enable --now mirror team")
 
     def write(self, path):
         self.n1.run("grep -qsx {0} {1} || echo {0} >{1}".format(self.word, path))

@@ -1,11 +1,13 @@
-"""Reads the files in entries/, each of which describes a service."""
+"""Reads the files in tests/catalogue/entries, each of which describes a service."""
 
 import dataclasses
 import pathlib
 import shlex
 import subprocess
 
-FOLDER = pathlib.Path(__file__).resolve().parent
+from harness import ROOT
+
+FOLDER = pathlib.Path(ROOT, "tests/catalogue")
 NAMES = sorted(path.stem for path in FOLDER.glob("entries/*.sh"))
 DERIVED = ': "${unit:=$name}" "${daemon:=$unit}" "${directory:=/etc/$name}"\n'
 VARIABLES = ("packages", "name", "check", "swallows_typo", "reload_ignores_typo", "is_only_shared")
@@ -15,7 +17,7 @@ SHARE = "keelfs share $name --yes"
 
 def read_table():
     """Returns the rows of the table of services by their names."""
-    blocks = (FOLDER.parents[1] / "cmd/share/known_services.conf").read_text().split("\n\n")
+    blocks = pathlib.Path(ROOT, "cmd/share/known_services.conf").read_text().split("\n\n")
     rows = [dict(word.split("=", 1) for word in shlex.split(block, comments=True)) for block in blocks]
     return {row["NAME"]: row for row in rows if row}
 

@@ -4,12 +4,10 @@ import contextlib
 import functools
 import time
 
-from harness import rig, tap
-
-import entry
-from cells import Trials
-from fleet import Fleet, Settings
-from system_image import Image
+from harness import catalogue, probes, rig, tap
+from harness.cells import Trials
+from harness.service_fleet import ServiceFleet, Settings
+from harness.system_image import Image
 
 PATIENCE = 40
 QUIET_SECONDS = 10  # in which a change would spread: longer than its trial
@@ -29,9 +27,9 @@ class Scene(Trials):
         settings.image.provide([service])
         log = []
         stack.push(lambda failure, *_: tap.note("\n".join(log)) if failure else None)
-        super().__init__(Fleet(stack, service, settings, log.append), None)
+        super().__init__(ServiceFleet(stack, service, settings, log.append), None)
         self.all, self.each = self.fleet.machines, self.fleet.each
-        self.fleet.form_cluster(members)
+        self.fleet.set_up(members)
 
     def share(self, flags=""):
         self.fleet.settings.share += " " + flags
@@ -45,8 +43,8 @@ class Scene(Trials):
     def until(self, what, condition):
         value = self.fleet.within(condition)
         if not value:
-            states = ["%s has %s, and warns of %s" % (m.name, m.number(), m.warnings())
-                      for m in self.all if m.process.poll() is None]
+            states = ["%s has %s, and warns of %s" % (m.name, probes.number(m), m.warnings())
+                      for m in self.all if m.is_on()]
             raise tap.Failure("waited in vain for %s; the last edit is %d\n%s" % (what, self.wanted, "\n".join(states)))
         return value
 
@@ -60,7 +58,7 @@ class Scene(Trials):
             time.sleep(0.5)
 
     def expect_number(self, *machines):
-        self.until("the daemons' setting", lambda: all(m.number() == self.wanted for m in machines or self.all))
+        self.until("the daemons' setting", lambda: all(probes.number(m) == self.wanted for m in machines or self.all))
 
     def expect_words(self, paths, *words):
         """Waits until all machines have the same files, with each word once."""
@@ -89,7 +87,7 @@ def scenario(service="nginx", machines=3, members=None):
         @functools.wraps(body)
         def run(_):
             with contextlib.ExitStack() as stack:
-                scene = Scene(stack, entry.read(service) if isinstance(service, str) else service, machines, members)
+                scene = Scene(stack, catalogue.read(service) if isinstance(service, str) else service, machines, members)
                 body(scene, *scene.all)
         return tap.test(limit=600, soak="boots machines")(run)
     return register

@@ -5,11 +5,10 @@ import os
 import pathlib
 import subprocess
 
-from harness import machines, rig, tap
-
-import entry
+from harness import ROOT, machines, rig, tap
 
 DEFAULT = os.environ.get("KEELFS_CATALOGUE", "/var/cache/keelfs-catalogue")
+BUILDER = os.path.join(ROOT, "tests/harness/build-image")
 
 
 class Image:
@@ -50,6 +49,6 @@ class Image:
 
     def build(self, name, *packages):
         tap.note("installing %s in %s" % (name, self.path))
-        done = subprocess.run([entry.FOLDER / "build-image", self.path, name, *packages], stdout=subprocess.PIPE,
+        done = subprocess.run([BUILDER, self.path, name, *packages], stdout=subprocess.PIPE,
                               stderr=subprocess.STDOUT, text=True, errors="replace", umask=0o022)
         tap.expect(done.returncode == 0, "cannot install %s:\n%s" % (name, done.stdout[-2000:]))

@@ -1,4 +1,4 @@
-"""Prepares a machine's disk before its first boot."""
+"""Prepares a machine's disk before its first boot, and the host's program for its Debian."""
 
 import os
 import pathlib
@@ -44,6 +44,15 @@ def pack_program(program, to):
         run("patchelf", "--set-interpreter", "%s/%s" % (LIBRARIES, loader.name), to + "/keelfs")
         run("patchelf", "--force-rpath", "--set-rpath", LIBRARIES, to + "/keelfs")
     return to
+
+
+def put_program(m, layer, path):
+    """Copies the program of pack_program() to a running machine, with the libraries that it lacks."""
+    m.put(path, pathlib.Path(layer, "keelfs").read_bytes())
+    m.must("chmod +x " + path)
+    for library in pathlib.Path(layer + LIBRARIES).iterdir():
+        if not m.path(LIBRARIES + "/" + library.name).exists():
+            m.put(LIBRARIES + "/" + library.name, library.read_bytes())
 
 
 def accounts(root, table):

@@ -1,12 +1,11 @@
-"""What all trials have in common. Each trial fills one or more cells of a service's row."""
+"""What all trials of the catalogue have in common. Each trial fills one or more cells of a service's row."""
 
 import contextlib
 import dataclasses
 import time
 
-from harness import tap
-
-from fleet import FIRST_NUMBER, OTHERS_NUMBER, Fleet
+from harness import probes, tap
+from harness.service_fleet import FIRST_NUMBER, OTHERS_NUMBER, ServiceFleet
 
 SILENT, FALSE_ALARM = "status is silent", "status warns without a reason"
 
@@ -40,7 +39,7 @@ class Row:
 def new_readers(fleet, before, directory="$directory"):
     """Names the files that more accounts can read than `before`, which has a result of readers() for each machine."""
     return ["%s: %s by %s" % (m.name, path, ", ".join(sorted(names - old[path])[:3]))
-            for m, old in zip(fleet.machines, before) for path, names in m.readers(directory).items()
+            for m, old in zip(fleet.machines, before) for path, names in probes.readers(m, directory).items()
             if names - old.get(path, names)]
 
 
@@ -67,7 +66,7 @@ class Trials:
     def repair(self):
         """Restarts daemons by hand, so that one fault does not spoil the later cells."""
         if not all(cell.is_right for cell in self.row.cells.values()) and not self.has_arrived():
-            self.fleet.each(lambda m: m.number() == self.wanted or
+            self.fleet.each(lambda m: probes.number(m) == self.wanted or
                             m.attempt("systemctl reset-failed; systemctl restart --no-block $unit $daemon"))
             tap.expect(self.arrives(2), "even a restart by hand does not repair the service")
 
@@ -82,7 +81,7 @@ class Trials:
         if is_right:
             return self.set(name, Cell("", "" if fleet.within(lambda: not any(fleet.warnings()), 1 / 3) else FALSE_ALARM))
         wrong = {m: number for m, number in zip(fleet.machines, fleet.numbers()) if number != self.wanted}
-        is_told = fleet.within(lambda: all(m.warnings() or m.number() == self.wanted for m in wrong), 1 / 5)
+        is_told = fleet.within(lambda: all(m.warnings() or probes.number(m) == self.wanted for m in wrong), 1 / 5)
         states = ", ".join("%s is %s" % (m.name, "stale" if number else "down") for m, number in wrong.items())
         self.set(name, Cell(fault or states or "it came late", "" if is_told else SILENT))
 
@@ -90,10 +89,9 @@ class Trials:
         m, seen = self.last, set()
 
         def is_current():
-            seen.add(m.number())
+            seen.add(probes.number(m))
             return self.wanted in seen
-        m.shut_down()
-        m.boot()
+        m.reboot()
         is_up = self.fleet.within(is_current, 2)
         self.fleet.within(lambda: not any(self.fleet.warnings()))  # the member rejoins
         used_local = OTHERS_NUMBER in seen
@@ -103,14 +101,14 @@ class Trials:
 def try_service(trials, service, settings, log_path):
     """Returns the service's row. Call this in a new process."""
     row, began = Row(service.title, list(trials.cells)), time.monotonic()
-    with open(log_path, "w") as file:
+    with open(log_path, "w") as file, contextlib.redirect_stdout(file):  # the transcript too
         def log(text):
             print("%s +%.0f s: %s" % (time.strftime("%T"), time.monotonic() - began, text), file=file, flush=True)
         try:
             with contextlib.ExitStack() as stack:
                 machines = max(settings.machines, trials.least_machines)
-                fleet = Fleet(stack, service, dataclasses.replace(settings, machines=machines), log)
-                fleet.form_cluster()
+                fleet = ServiceFleet(stack, service, dataclasses.replace(settings, machines=machines), log)
+                fleet.set_up()
                 trials(fleet, row).run()
         except tap.Failure as failure:
             row.error = " ".join(str(failure).split())
