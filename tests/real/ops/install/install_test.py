@@ -1,9 +1,9 @@
 #!/usr/bin/env -S PYTHONPATH=tests python3
-# test: "real install" tier=ci seconds=1100 disk uninstrumented
+# test: "real install" tier=ci seconds=1200 disk online uninstrumented
 """The Debian packages are built, installed and started as docs/getting-started/INSTALL.md says.
 
-The machines are those of harness/shells.py, with a script in place of systemd.
-package_test.py does more, under a real systemd."""
+The first test's machines have a script in place of systemd. The second has a real one, on the Debian of
+tests/catalogue/README.md. It is the short form of the suite "systemd", which runs only for a release."""
 
 import glob
 import os
@@ -11,10 +11,16 @@ import pathlib
 import re
 import shutil
 import subprocess
+import tempfile
 
-from harness import ROOT, rig, tap
+from harness import ROOT, rig, stand_in, tap
+from harness.fleet import Fleet
+from harness.packages import current_packages, with_libraries
 from harness.shells import host_copies
 from harness.tap import expect_equal, test
+
+BUILD = tempfile.TemporaryDirectory(prefix="keelfs-packages-")
+BUILDERS = "dpkg-buildpackage", "dh"
 
 # Saves minutes: an object that the tests' own build has is copied. tests/release/debian really compiles the packages.
 COMPILER = """#!/bin/sh
@@ -38,6 +44,14 @@ def command_of_the_manual():
         return re.search(r"^    (apt install .*)", f.read(), re.M).group(1)
 
 
+def built_packages():
+    """Returns the paths of keelfs and keelfs-server. The first test that runs builds them for both."""
+    folder = os.path.join(BUILD.name, "build-package")
+    if not glob.glob(folder + "/*.deb"):
+        build_packages(BUILD.name)
+    return current_packages(folder)
+
+
 def build_packages(base):
     env = dict(os.environ, DEB_BUILD_OPTIONS="noautodbgsym", DPKG_DEB_COMPRESSOR_LEVEL="0",
                CC=os.path.join(base, "compiler"), BUILT=os.path.dirname(os.path.dirname(rig.keelfs())))
@@ -47,7 +61,6 @@ def build_packages(base):
     done = subprocess.run([os.path.join(ROOT, "dev"), "package", base], env=env,
                           stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
     expect_equal(done.returncode, 0, "status of ./dev package (%s)" % done.stdout)
-    return glob.glob(os.path.join(base, "build-package", "*.deb"))
 
 
 def check_manual(base, packages, pages):
@@ -73,10 +86,10 @@ def install(base, machine, packages, command):
     machine.check("id keelfs")
 
 
-@test(limit=900, needs=("ip", "unshare", "dpkg-buildpackage", "dh", "apt"))
+@test(limit=900, needs=("ip", "unshare", *BUILDERS, "apt"))
 def installed_packages_make_a_member_and_a_cluster(base):
     rig.need_root("making machines")
-    packages = build_packages(base)
+    packages = built_packages()
     check_manual(base, packages, pathlib.Path(ROOT, "docs").rglob("*.md"))
     with host_copies(base, 4) as machines:
         *members, alone = machines
@@ -97,5 +110,38 @@ def installed_packages_make_a_member_and_a_cluster(base):
             expect_equal(member.check("cat /cluster/timeout"), "60s\n", "the file on " + member.name)
 
 
+@test(limit=900, needs=(*BUILDERS, "patchelf"))
+def the_packages_share_a_service_under_systemd_and_return_after_a_reboot(base):
+    rig.need_root("making machines")
+    system = stand_in.StandInSystem()
+    program, server = built_packages()
+    packages = with_libraries(base, program), server
+    with Fleet(system, "n1", "n2", "web", report=stand_in.REPORT) as fleet:
+        n1, n2, web = fleet
+        for m in fleet:
+            stand_in.runs(m, "local")
+            m.install_packages(packages)
+            m.program = "keelfs"  # not the system's /keelfs, which has no package
+        n1.say("! systemctl is-active keelfs")
+        fleet.form_cluster(members=2)
+        web.join(n1.invitation(" --mount-only"))
+        for m in fleet:
+            m.say(stand_in.SHARE)
+        stand_in.edit(n2, "before")
+        stand_in.all_run(fleet, "before")
+        for m in fleet:
+            m.say("keelfs share app --publish")  # it waits for the end of the trial
+        for m, unit in (n2, "keelfs"), (web, "keelfs-mount"):
+            m.reboot()
+            m.await_boot()
+            m.say("readlink /proc/%s/exe" % m.main_pid(unit), "/usr/bin/keelfs")
+            expect_equal(stand_in.loads(m), ["before"], "what the service on %s has loaded since the boot" % m.name)
+        stand_in.edit(web, "after")
+        stand_in.all_run(fleet, "after")
+        for m in fleet:
+            stand_in.is_well(m)
+
+
 if __name__ == "__main__":
-    tap.main(__doc__, lambda options: rig.NoNode())
+    with BUILD:
+        tap.main(__doc__, lambda options: rig.NoNode())
