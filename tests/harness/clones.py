@@ -18,7 +18,7 @@ def edit_settings(m, old, new):
 
 def copy_of(m, name):
     """Copies a machine's disk, while its service is paused."""
-    copy = joined.Machine(os.path.dirname(m.root), name)
+    copy = joined.Installation(os.path.dirname(m.root), name)
     running = m.process.poll() is None
     if running:
         m.process.send_signal(signal.SIGSTOP)

@@ -35,7 +35,7 @@ class Kubelet:
         rig.need_root("the driver")
         os.chmod(base, 0o755)
         self.base, self.socket, self.processes = base, base + "/csi.sock", []
-        self.member = joined.Machine(base, "member")
+        self.member = joined.Installation(base, "member")
         self.member.init("--tokens", "0")
         self.endpoints, self.flags = self.member.url, []
 

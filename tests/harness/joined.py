@@ -22,7 +22,9 @@ def three_ports():
             return ports[0]
 
 
-class Machine:
+class Installation:
+    """What keelfs keeps on one machine, and its service. There is no systemd: the test starts the service."""
+
     def __init__(self, base, name):
         self.name, self.root, self.port = name, os.path.join(base, name), three_ports()
         os.makedirs(self.root)
@@ -137,7 +139,7 @@ def machines(*names):
     rig.need_fuse()
     base = rig.directory()
     os.chmod(base, 0o755)
-    return [Machine(base, name) for name in names]
+    return [Installation(base, name) for name in names]
 
 
 def form(first, *others):

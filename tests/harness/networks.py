@@ -42,7 +42,7 @@ class Switch(Namespace):
         self.sh("ip link add lan up type bridge")
 
 
-class Site(Switch):
+class NatNetwork(Switch):
     """The network 10.0.0.0/24 behind a router. `public` maps machines' private addresses to their public ones; the
     others share the router's own."""
 
@@ -56,19 +56,19 @@ class Site(Switch):
         self.sh("nft 'table ip f { chain in { type filter hook input priority 0; drop; }; }'")
 
 
-class Host(joined.Machine, Namespace):
+class Host(joined.Installation, Namespace):
     """A machine with a network of its own, and so with the default ports."""
 
     def __init__(self, base, name, switch=None, *addresses):
         rig.need_root("a network namespace")
         rig.need_fuse()
-        joined.Machine.__init__(self, base, name)
+        joined.Installation.__init__(self, base, name)
         Namespace.__init__(self)
         self.port = 2379
         tap.AT_END.insert(0, self.close)
         if switch is not None:
             self.plug(switch, "eth0", *addresses)
-        if isinstance(switch, Site):
+        if isinstance(switch, NatNetwork):
             self.sh("ip route add default via 10.0.0.254")
 
     def close(self):

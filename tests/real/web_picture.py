@@ -14,7 +14,7 @@ import sys
 
 from harness import rig
 from harness.browser import Browser
-from harness.joined import Machine
+from harness.joined import Installation
 
 USERS = {"alice": 41001, "bob": 41002}
 NGINX = "upstream app {\n    server 10.0.0.11:8080;\n    server 10.0.0.12:8080;\n}\n"
@@ -37,7 +37,7 @@ def example_page():
     """Yields a browser that shows what two users have changed in /nginx/."""
     base = rig.directory()
     enter_example(base)
-    n1 = Machine(base, "n1")
+    n1 = Installation(base, "n1")
     n1.init("--tokens", "0")
     with contextlib.ExitStack() as stack:
         stack.callback(n1.stop)

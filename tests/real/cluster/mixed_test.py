@@ -416,7 +416,7 @@ def a_member_of_an_older_release_is_refused_with_advice(base):
         c.stop()
 
 
-def expect_outdated(asked: joined.Machine, old: list, version: str, fix: str) -> None:
+def expect_outdated(asked: joined.Installation, old: list, version: str, fix: str) -> None:
     def problems() -> list:
         found = json.loads(asked.attempt("status", "-w", "json").stdout)["problems"]
         tap.note(str(found := [p for p in found if p["severity"] != "note"]))
@@ -425,7 +425,7 @@ def expect_outdated(asked: joined.Machine, old: list, version: str, fix: str) ->
     tap.wait_until(lambda: problems() == wanted, 40, str(wanted), pause=1)
 
 
-def upgrade_machine(m: joined.Machine) -> None:
+def upgrade_machine(m: joined.Installation) -> None:
     m.stop()
     m.command, m.binary = m.command.replace(m.binary, rig.keelfs()), rig.keelfs()
     m.launch()

@@ -11,7 +11,7 @@ import signal
 import subprocess
 
 from harness import calls, handover, inotify, rig, tap
-from harness.sites import ARRIVES, Site, site_of_its_own
+from harness.mount_rig import ARRIVES, MountRig, rig_of_its_own
 from harness.tap import expect, expect_equal, test
 
 MASK = inotify.CHANGES & ~inotify.MASKS["OPEN"] | 0x4000000  # IN_EXCL_UNLINK
@@ -207,7 +207,7 @@ def a_close_is_reported_after_a_reload(_):
         yield
         os.close(fd)
         yield
-    with site_of_its_own({"remote": ""}) as site:
+    with rig_of_its_own({"remote": ""}) as site:
         compare(site, reloaded, watched=["member", "remote"])
 
 
@@ -321,9 +321,9 @@ def catch_up(site):
 
 @test(limit=120)
 def a_mount_that_catches_up_reports_only_closed_files_as_closed(_):
-    with site_of_its_own({"cache": MODES["cache"]}) as site:
+    with rig_of_its_own({"cache": MODES["cache"]}) as site:
         catch_up(site)
 
 
 if __name__ == "__main__":
-    tap.main(__doc__, lambda _: Site(MODES))
+    tap.main(__doc__, lambda _: MountRig(MODES))

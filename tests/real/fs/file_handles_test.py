@@ -8,7 +8,7 @@ import sys
 
 from harness import handover, tap
 from harness.calls import errno_of, put
-from harness.sites import Site, site_of_its_own
+from harness.mount_rig import MountRig, rig_of_its_own
 from harness.tap import expect_equal, test
 
 MODES = {"remote": "", "serializable": "consistency=serializable", "noopen": "ro,consistency=serializable,noopen"}
@@ -103,7 +103,7 @@ def a_handle_that_was_taken_beside_an_older_inode_finds_its_own_file(site):
 
 @test(limit=120)
 def a_handle_is_valid_on_other_mounts_and_after_a_reload(_):
-    with site_of_its_own({"remote": ""}) as site:
+    with rig_of_its_own({"remote": ""}) as site:
         root = site.roots["own"]
         for i in range(6):  # more keys than one page of the scan
             put(root + "/.keelfs/txn", b"\n" + b"".join(b"put /k%d-%d v\n" % (i, k) for k in range(100)) + b"\n\n")
@@ -118,4 +118,4 @@ def a_handle_is_valid_on_other_mounts_and_after_a_reload(_):
 
 
 if __name__ == "__main__":
-    tap.main(__doc__, lambda _: Site(MODES))
+    tap.main(__doc__, lambda _: MountRig(MODES))

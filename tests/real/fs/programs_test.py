@@ -8,7 +8,7 @@ import os
 import subprocess
 
 from harness import calls, rig, tap
-from harness.sites import Site
+from harness.mount_rig import MountRig
 from harness.tap import expect, test
 
 
@@ -185,4 +185,4 @@ def a_geoip_database_is_read(site):
 
 
 if __name__ == "__main__":
-    tap.main(__doc__, lambda _: Site({"one": "", "other": ""}))
+    tap.main(__doc__, lambda _: MountRig({"one": "", "other": ""}))

@@ -10,7 +10,7 @@ import signal
 from harness import calls, handover, remote, rig, tap
 from harness.calls import errno_of, read, revision
 from harness.service import Service
-from harness.sites import Site, site_of_its_own
+from harness.mount_rig import MountRig, rig_of_its_own
 from harness.tap import expect, expect_equal, test
 
 MODES = {"remote": "", "serializable": "consistency=serializable", "plain": "keys=plain"}
@@ -125,7 +125,7 @@ def the_control_directory_has_no_unnamed_files(site):
 
 @test(limit=60)
 def an_unnamed_file_survives_a_reload(_):
-    with site_of_its_own({}) as site:
+    with rig_of_its_own({}) as site:
         fd = unnamed(site.roots["own"], b"synced ")
         os.fsync(fd)
         os.write(fd, b"buffered")
@@ -156,4 +156,4 @@ def an_unnamed_file_survives_a_restart_and_cannot_be_linked_after_a_crash(site):
 
 
 if __name__ == "__main__":
-    tap.main(__doc__, lambda _: Site(MODES))
+    tap.main(__doc__, lambda _: MountRig(MODES))

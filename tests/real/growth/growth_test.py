@@ -422,10 +422,10 @@ def many_users_and_roles(m, n):
 @job(40)
 def many_machines(m, n):
     def join(name):
-        machine = joined.Machine(m.base, name)
+        machine = joined.Installation(m.base, name)
         machine.set_up("join", member.address, member.token("--mount-only"), "--mount-only", "--no-start")
 
-    member = joined.Machine(m.base, "n1")
+    member = joined.Installation(m.base, "n1")
     member.init()
     m.callback(member.stop)
     m.daemons.append(lambda: member.process.pid)

@@ -223,4 +223,4 @@ def three_emptied_volumes_wait_until_a_backup_is_restored(c):
 
 
 if __name__ == "__main__":
-    tap.main(__doc__, kube.Cluster)
+    tap.main(__doc__, kube.Kubernetes)

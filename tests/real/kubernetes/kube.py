@@ -6,14 +6,14 @@ import subprocess
 import sys
 import tempfile
 
-from harness import release, tap
+from harness import ROOT, release, tap
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 NODE = os.path.join(HERE, "node")
 CHART = "/src/packaging/helm/keelfs"  # on the node
 
 
-class Cluster:
+class Kubernetes:
     """The surroundings for tap.main(): one cluster for all tests of a file, which get it as their argument.
 
     With KEELFS_NODE=WORK, the tests use a cluster that `node up WORK` has started, and leave it running."""
@@ -35,7 +35,7 @@ class Cluster:
                 raise tap.Skip(done.stdout.strip())
             subprocess.run([NODE, "down", self.work], check=True)
             subprocess.run([NODE, "up", self.work, program], stdout=sys.stderr, check=True)
-        subprocess.run([os.path.join(HERE, "../../../packaging/image.py"), program, "--output",
+        subprocess.run([os.path.join(ROOT, "packaging/image.py"), program, "--output",
                         self.work + "/image.tar"], stdout=sys.stderr, check=True)
         self.run("ctr -n k8s.io images import /w/image.tar", say=False)
         self.image = re.search(r"\S+/keelfs:\S+", self.run("ctr -n k8s.io images list -q", say=False))[0]

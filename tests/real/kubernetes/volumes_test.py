@@ -300,4 +300,4 @@ def a_pod_can_be_deleted_while_no_member_runs(c):
 
 
 if __name__ == "__main__":
-    tap.main(__doc__, kube.Cluster)
+    tap.main(__doc__, kube.Kubernetes)

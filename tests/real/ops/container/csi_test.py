@@ -332,7 +332,7 @@ def a_lost_lock_kills_only_its_holder(base):
 @test(120)
 def a_ca_rotation_waits_until_the_pod_has_its_new_secret(base):
     with node(base, driver=False) as n:
-        second = joined.Machine(base, "second")
+        second = joined.Installation(base, "second")
         second.join(n.member, n.member.token())
         try:
             n.start_driver()

@@ -19,7 +19,7 @@ from harness.tap import expect, expect_equal, test
 NEEDS = ("etcd", "etcdctl")
 
 
-class Machine:
+class DataDirectory:
     """One data directory, for etcd and keelfs in turn."""
 
     def __init__(self, base, *flags):
@@ -58,7 +58,7 @@ class Machine:
 
 @test(limit=120, needs=NEEDS)
 def a_restored_member_directory_is_not_ignored(base):
-    m = Machine(base)
+    m = DataDirectory(base)
     m.run("", "january", "february", "damaged")
     for snapshot in ("january", "february"):  # beside a store that began empty, and beside a migrated one
         m.move_in(snapshot)
@@ -73,7 +73,7 @@ def a_restored_member_directory_is_not_ignored(base):
 
 @test(limit=120, needs=NEEDS)
 def a_restore_on_which_etcd_has_run_is_reported_at_each_start(base):
-    m = Machine(base)
+    m = DataDirectory(base)
     m.run("", "good", "damaged")
     m.move_in("good")
     with m.etcd:
@@ -85,7 +85,7 @@ def a_restore_on_which_etcd_has_run_is_reported_at_each_start(base):
 @test(limit=120, needs=NEEDS)
 def a_restored_store_refuses_the_old_wal(base):
     wal = base + "/wal"
-    m = Machine(base, "--wal-dir", wal)
+    m = DataDirectory(base, "--wal-dir", wal)
     m.run("", "good", "damaged")
     for value in ("second", "third"):  # the second time, the old WAL is that of a restore too
         shutil.rmtree(m.data)
@@ -104,7 +104,7 @@ def a_restored_store_refuses_the_old_wal(base):
 @test(limit=120, needs=NEEDS)
 def a_restored_member_directory_refuses_the_wal_of_an_earlier_restore(base):
     wal = base + "/wal"
-    m, moved = Machine(base), Machine(base, "--wal-dir", wal)
+    m, moved = DataDirectory(base), DataDirectory(base, "--wal-dir", wal)
     m.run("", "good")
 
     def restore(wal_to):
@@ -128,7 +128,7 @@ def a_restored_member_directory_refuses_the_wal_of_an_earlier_restore(base):
 
 @test(limit=120, needs=NEEDS)
 def an_etcd_that_started_empty_is_not_called_newer(base):
-    m = Machine(base)
+    m = DataDirectory(base)
     m.run("", "good")
     shutil.rmtree(m.data)
     expect_equal(keelfs(*m.restore_words("good", m.data))[0], 0, "the restore")
@@ -140,7 +140,7 @@ def an_etcd_that_started_empty_is_not_called_newer(base):
 
 @test(limit=120, needs=NEEDS, soak="starts etcd twice")
 def the_other_steps_do_what_the_guide_says(base):
-    m = Machine(base)
+    m = DataDirectory(base)
     with m.etcd:
         gateway.put(m.etcd.ready(), "k", b"migrated")
     m.run("migrated", "later")

@@ -77,7 +77,7 @@ def open_peer_port(member):
 
 def copy_of(machine):
     """Keeps the machine's certificates as they are now."""
-    kept = joined.Machine(machine.root, "kept")
+    kept = joined.Installation(machine.root, "kept")
     shutil.copytree(machine.pki, kept.pki)
     return kept
 

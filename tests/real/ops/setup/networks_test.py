@@ -9,7 +9,7 @@ import shutil
 import subprocess
 
 from harness import calls, rig, tap
-from harness.networks import Host, Site, Switch
+from harness.networks import Host, NatNetwork, Switch
 from harness.shares import Share
 from harness.tap import expect, expect_equal, test
 
@@ -249,7 +249,7 @@ def a_further_client_url_gets_into_the_certificate(base):
 @test(limit=120, needs=NAT_NEEDS)
 def a_member_behind_nat_serves_both_sides(base):
     internet = Switch()
-    site = Site(internet, "203.0.113.101", {"10.0.0.1": "203.0.113.1"})
+    site = NatNetwork(internet, "203.0.113.101", {"10.0.0.1": "203.0.113.1"})
     member, inside = Host(base, "n1", site, "10.0.0.1/24"), Host(base, "inside", site, "10.0.0.9/24")
     outside = Host(base, "outside", internet, "203.0.113.9/24")
     site.sh("nft 'flush chain ip f in'")  # the router refuses connections, which saves the test the timeouts
@@ -264,7 +264,7 @@ def a_member_behind_nat_serves_both_sides(base):
 @test(limit=120, needs=NAT_NEEDS, soak="waits for timeouts")
 def join_fails_only_if_the_machine_cannot_mount(base):
     internet = Switch()
-    site = Site(internet, "203.0.113.101", {"10.0.0.1": "203.0.113.1"})
+    site = NatNetwork(internet, "203.0.113.101", {"10.0.0.1": "203.0.113.1"})
     member, web = Host(base, "n1", site, "10.0.0.1/24"), Host(base, "web", internet, "203.0.113.9/24")
     start(member, "init", "--tokens", "0")
     calls.put(member.mount + "/file", b"one")
@@ -278,7 +278,7 @@ def join_fails_only_if_the_machine_cannot_mount(base):
 
 @test(limit=300, needs=NAT_NEEDS, soak="waits for timeouts")
 def a_member_behind_nat_gets_another_private_address(base):
-    site = Site(Switch(), "203.0.113.101", {"10.0.0.%d" % n: "203.0.113.%d" % n for n in (1, 2)})
+    site = NatNetwork(Switch(), "203.0.113.101", {"10.0.0.%d" % n: "203.0.113.%d" % n for n in (1, 2)})
     n1, n2 = (Host(base, "n%d" % n, site, "10.0.0.%d/24" % n) for n in (1, 2))
     start(n1, "init", "--address", "203.0.113.1", "--tokens", "0")
     start(n2, *invitation(n1), "--address", "203.0.113.2")
@@ -323,7 +323,7 @@ def live(base, members, mounts):
 
 def separate_sites(base, internet):
     """All machines have the same private address."""
-    sites = [Site(internet, "203.0.113.10%d" % n, {"10.0.0.1": "203.0.113.%d" % n} if n < 4 else {})
+    sites = [NatNetwork(internet, "203.0.113.10%d" % n, {"10.0.0.1": "203.0.113.%d" % n} if n < 4 else {})
              for n in range(1, 5)]
     return [Host(base, name, site, "10.0.0.1/24") for name, site in zip(("n1", "n2", "n3", "web"), sites)]
 
@@ -361,7 +361,7 @@ def machines_with_only_ipv6(base):
 @test(limit=600, needs=NAT_NEEDS, soak="restarts a cluster")
 def a_private_cluster_gets_public_addresses(base):
     internet = Switch()
-    site = Site(internet, "203.0.113.101", {"10.0.0.%d" % n: "203.0.113.%d" % n for n in (1, 2, 3)})
+    site = NatNetwork(internet, "203.0.113.101", {"10.0.0.%d" % n: "203.0.113.%d" % n for n in (1, 2, 3)})
     n1, n2, n3, inside = (Host(base, name, site, "10.0.0.%d/24" % n)
                           for n, name in enumerate(("n1", "n2", "n3", "inside"), 1))
     outside, n4 = Host(base, "outside", internet, "203.0.113.9/24"), Host(base, "n4", internet, "203.0.113.4/24")

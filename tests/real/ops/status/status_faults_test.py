@@ -16,7 +16,7 @@ import subprocess
 import threading
 import time
 
-from harness import certs, release, rig, tap
+from harness import certs, joined, release, rig, tap
 from harness.tap import expect, expect_equal
 from torture import wires
 from torture.wires import Wires
@@ -24,17 +24,16 @@ from torture.wires import Wires
 QUOTA = 16 << 20
 
 
-class Member:
-    """A server in a network namespace of its own, with the default ports."""
+class Server(joined.Installation):
+    """It has a network namespace of its own, with the default ports and timeouts. Any command can start it, even etcd."""
 
     def __init__(self, cluster, number):
-        self.name, self.number, self.host = "n%d" % number, number, cluster.net.address(number)
-        self.wrap, self.root = cluster.net.wrap(number), os.path.join(cluster.base, self.name)
-        os.makedirs(self.root)
+        super().__init__(cluster.base, "n%d" % number)
+        self.number, self.host, self.wrap = number, cluster.net.address(number), cluster.net.wrap(number)
         scheme = "https" if cluster.kind in ("init", "tls") else "http"
         self.url, self.peer_url = ("%s://%s:%d" % (scheme, self.host, port) for port in (2379, 2380))
         self.environment = dict(os.environ, KEELFS_ROOT=self.root, KEELFS_LOOP_SPIN="0", ETCD_QUOTA_BACKEND_BYTES=str(QUOTA))
-        self.command = self.process = self.pair = None
+        self.pair = None
 
     def start(self, *flags):
         with open(self.root + "/log", "ab") as log:
@@ -48,23 +47,15 @@ class Member:
             self.process.wait()
             self.process = None
 
-    def run(self, *words, program=None, **more):
-        return subprocess.run([*self.wrap, program or rig.keelfs(), *words], env=self.environment, capture_output=True,
-                              text=True, check=False, **more)
 
-    def log(self):
-        with open(self.root + "/log", errors="replace") as f:
-            return f.read()
-
-
-class Cluster:
+class FaultRig:
     """Three members. Commands run on n1, which leads at first, and faults hit n3."""
 
     def __init__(self, base, kind, program=None):
         rig.need_root("network namespaces")
         self.base, self.kind, self.program, self.flags = base, kind, program or rig.keelfs(), []
         self.net = Wires(3)
-        self.members = self.n1, self.n2, self.n3 = [Member(self, n) for n in (1, 2, 3)]
+        self.members = self.n1, self.n2, self.n3 = [Server(self, n) for n in (1, 2, 3)]
         tap.AT_END.insert(0, self.close)
         self.endpoints = [] if kind == "init" else [m.url for m in self.members]
         if kind == "init":
@@ -77,7 +68,9 @@ class Cluster:
     def enroll(self):
         for m in self.members:
             words = ["init"] if m is self.n1 else ["join", self.n1.host, self.must("token", "create").strip()]
-            done = m.run(*words, "--name", m.name, "--address", m.host, "--mount", "", program=self.program)
+            m.binary = self.program
+            done = m.attempt(*words, "--name", m.name, "--address", m.host, "--mount", "")
+            m.binary = rig.keelfs()
             expect(done.returncode == 0 and "Warning" not in done.stderr, done.stderr)
             expect(m is self.n1 or "Joined as the learner" in done.stdout, done.stdout)
             m.command = ["sh", "-c", re.search(r"^  \((set -a.*)\)$", done.stdout, re.M)[1]]
@@ -105,7 +98,7 @@ class Cluster:
 
     def run(self, *words, at=None, **more):
         at = at or self.endpoints
-        return self.n1.run(*words, *self.flags, *(["--endpoints", ",".join(at)] if at else []), **more)
+        return self.n1.attempt(*words, *self.flags, *(["--endpoints", ",".join(at)] if at else []), **more)
 
     def must(self, *words, **more):
         return tap.wait_until(lambda: (done := self.run(*words, **more)).returncode == 0 and done, 60, str(words),
@@ -518,8 +511,8 @@ TABLE = [
 
 
 def run_cell(case, kind, base):
-    c = Cluster(base, kind, release.build() if case is members_of_the_last_release else None)
-    version = r"3\.\d" if kind == "etcd" else re.escape(c.n1.run("--version").stdout.split()[2])
+    c = FaultRig(base, kind, release.build() if case is members_of_the_last_release else None)
+    version = r"3\.\d" if kind == "etcd" else re.escape(c.n1.attempt("--version").stdout.split()[2])
     if c.program == rig.keelfs():
         expect(re.search(r"n3 .* up +" + version, c.must("status")), "the version is missing")
     case(c)

@@ -300,7 +300,7 @@ def two_hundred_machines_fit_on_one_screen(_):
     n1.init()
     mount_only(web, n1)
     for number in range(198):
-        spare = joined.Machine(os.path.dirname(n1.root), "spare%d" % number)
+        spare = joined.Installation(os.path.dirname(n1.root), "spare%d" % number)
         spare.set_up("join", n1.address, n1.token("--mount-only"), "--mount-only")
     await_status(n1, ["mount_down"], 120, web="up", **{"spare%d" % number: "down" for number in range(198)})
     lines = screen(n1, 1).splitlines()

@@ -10,7 +10,7 @@ from harness.tap import expect_equal
 ARRIVES = 10
 
 
-class Site:
+class MountRig:
     """A member with the mounts `own` and `member`, and a `keelfs mount` for each name and options in `modes`."""
 
     plain = None
@@ -71,7 +71,7 @@ class Site:
 
 
 @contextlib.contextmanager
-def site_of_its_own(modes):
-    with contextlib.closing(Site(modes)) as site:
+def rig_of_its_own(modes):
+    with contextlib.closing(MountRig(modes)) as site:
         site.ensure()
         yield site
