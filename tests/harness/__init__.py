@@ -1,12 +1,7 @@
 """The modules that the tests of real processes share. README.md introduces them."""
 
-import glob
 import os
-import sys
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.realpath(__file__))))
 # A program's first line gives a relative path, which would mislead a child that starts in another directory.
 os.environ["PYTHONPATH"] = os.path.join(ROOT, "tests")
-
-# The tests of commands import fixtures from each other's folders.
-sys.path += sorted(glob.glob(glob.escape(ROOT) + "/tests/real/ops/*"))
