@@ -1,46 +1,45 @@
-"""The table of thresholds in README.md, and the values that the sources have."""
+"""The internal sizes that each workload crosses, such as those of chunks, pages, frames and batches."""
 
-import collections
-import os
-import re
+KIB, MIB = 1 << 10, 1 << 20
 
-from harness import tap
+# CI runs these.
+MAIN = {
+    "values": [2 * KIB, 64 * KIB, 256 * KIB],
+    "requests": [64 * KIB, 1536 * KIB],
+    "syncs": [132 * KIB],
+    "xattrs": [64 * KIB],
+    "names": [255, 4095],
+    "keys": [480],
+    "entries": [1024],
+    "operations": [128],
+    "descriptors": [32],
+    "watches": [8],
+}
 
-HERE = os.path.dirname(os.path.abspath(__file__))
-SOURCES = os.path.join(HERE, "..", "..", "..")
-UNITS = {"": 1, "KiB": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30}
-
-Row = collections.namedtuple("Row", "file name value tests")
-
-
-def rows():
-    with open(os.path.join(HERE, "README.md")) as f:
-        found = re.findall(r"^\| `(\S+)` \| `(\w+)` \| (\d[\d,]*) ?(\w*) \| (.*) \|$", f.read(), re.M)
-    return [Row(file, name, int(number.replace(",", "")) * UNITS[unit], tests)
-            for file, name, number, unit, tests in found]
-
-
-def thresholds(workload, main=False):
-    """Those that the workload crosses; the main ones are in bold."""
-    mark = r"\*\*%s\*\*" if main else r"\b%s\b"
-    return sorted({row.value for row in rows() if re.search(mark % workload, re.sub("`.*?`", "", row.tests))})
+# The soak runs these.
+ALL = {
+    "values": [64, 96, 256, 1 * KIB, 2 * KIB, 4 * KIB, 8 * KIB, 16 * KIB, 65472, 64 * KIB, 131008, 128 * KIB, 132 * KIB,
+               256 * KIB, 512 * KIB, 1 * MIB, 1536 * KIB, 2 * MIB, 4 * MIB, 5 * MIB, 8 * MIB],
+    "requests": [476, 4 * KIB, 8 * KIB, 16 * KIB, 32 * KIB, 64 * KIB, 131008, 128 * KIB, 256 * KIB, 512 * KIB, 1 * MIB,
+                 1536 * KIB],
+    "syncs": [2 * KIB, 64 * KIB, 132 * KIB],
+    "largest": [4 * MIB, 8 * MIB, 16 * MIB, 64 * MIB],
+    "xattrs": [16 * KIB, 64 * KIB],
+    "names": [255, 4095],
+    "keys": [16, 128, 255, 480, 3000, 4096, 65536],
+    "depth": [512],
+    "entries": [8, 16, 256, 512, 1024, 2048, 4096, 8192, 16384, 65536],
+    "versions": [64, 256, 512],
+    "operations": [128],
+    "exchanges": [96],
+    "descriptors": [16, 32, 64],
+    "renames": [60],
+    "reverts": [64],
+    "processes": [8, 64],
+    "leases": [4096],
+    "watches": [8, 32, 1024],
+}
 
 
 def around(values):
     return sorted({n for value in values for n in (value - 1, value, value + 1, 2 * value)})
-
-
-def value_in_source(file, name):
-    """Of a macro or of a field's initializer; None if the file has neither."""
-    try:
-        with open(os.path.join(SOURCES, file)) as f:
-            found = re.search(r"^#define %s +(.*)|\.%s = ([^,a-z]*(?:\(size_t\))?\d[^,]*)," % (name, name), f.read(), re.M)
-    except FileNotFoundError:
-        return None
-    if not found:
-        return None
-    text = re.sub(r"/\*.*|\((size_t|off_t|u?int\d+_t)\)|U?INT64_C|(?<=\d)[uUL]+\b", "", found[1] or found[2])
-    text = re.sub(r"\b[A-Z_]+\b", lambda word: str(
-        {"KIB": 1 << 10, "MIB": 1 << 20}.get(word[0]) or next(r.value for r in rows() if r.name == word[0])), text)
-    tap.expect(re.fullmatch(r"[\d\s()*+<-]+", text), "%s is not arithmetic: %s" % (name, text))
-    return eval(text)
