@@ -6,11 +6,12 @@ import base64
 import contextlib
 import json
 import os
+import pathlib
 import re
 import stat
 import subprocess
 
-from harness import rig, served, tap
+from harness import ROOT, rig, served, tap
 from harness.browser import CONTROL, END, ENTER, Browser
 from harness.page import SLOW_BROWSER, Rig, Server, coded, compare_folder, key_page, put_many, rows
 from harness.ports import free_ports
@@ -921,6 +922,9 @@ def files_are_served_as_files(b: Browser, s: Server) -> None:
         status, fields, _ = s.http("GET", "/ui/" + name.decode())
         kind = {"css": "text/css", "js": "text/javascript", "svg": "image/svg+xml"}[name.decode().rsplit(".")[-1]]
         expect(status == 200 and fields["content-type"].startswith(kind), "%s: %s" % (name, fields))
+    sources = [path for path in pathlib.Path(ROOT, "api/ui").iterdir() if path.suffix in (".html", ".css", ".js", ".svg")]
+    expect_equal([path.name for path in sources if s.http("GET", "/ui/" + path.name)[2] != path.read_bytes()], [],
+                 "the files that api/ui/files.c does not embed whole")
     expect_equal(s.http("GET", "/ui")[1]["location"], "ui/", "the way there")
     expect_equal([s.http(*how)[0] for how in (("GET", "/ui/nothing"), ("POST", "/ui/"), ("GET", "/ui/../ui/"))],
                  [404, 405, 301], "what there is not")
