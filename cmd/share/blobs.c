@@ -6,7 +6,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "cmd/common/child.h"
 #include "cmd/share/merge.h"
 #include "lib/base/arena.h"
 #include "lib/base/dir.h"
@@ -96,34 +95,15 @@ void blobs_collect(const struct blobs *b, const struct ledger *l)
     }
 }
 
-static bool read_edit(struct blobs *b, const struct entry *base,
-                      const struct entry *edited, struct buf *text,
-                      struct buf *diff)
-{
-    char from[PATH_MAX], to[PATH_MAX];
-    const struct child program = {
-        .words = (const char *[]){"diff", "-a", "-U0", path_of(b, base, from),
-                                  path_of(b, edited, to), NULL},
-        .input = CHILD_NULL};
-    return blobs_get(b, edited, text) == 0 && merge_accepts(buf_bytes(text)) &&
-           child_await(&program,
-                       &(struct child_await){.silence_ns = CHILD_SILENCE_NS,
-                                             .output = diff}) == 1;
-}
-
 bool blobs_merge(void *blobs, struct merge_input in, struct entry *ret)
 {
     scoped_buf base = {0}, shared = {0}, local = {0}, merged = {0};
-    scoped_buf shared_diff = {0}, local_diff = {0};
     return blobs_get(blobs, in.base, &base) == 0 &&
-           read_edit(blobs, in.base, in.shared, &shared, &shared_diff) &&
-           read_edit(blobs, in.base, in.local, &local, &local_diff) &&
-           merge_texts(buf_bytes(&base),
-                       (struct edited_text){buf_bytes(&shared),
-                                            buf_bytes(&shared_diff), false},
-                       (struct edited_text){buf_bytes(&local),
-                                            buf_bytes(&local_diff),
-                                            in.local_yields},
+           blobs_get(blobs, in.shared, &shared) == 0 &&
+           blobs_get(blobs, in.local, &local) == 0 &&
+           merge_texts((struct merge_texts){buf_bytes(&base),
+                                            buf_bytes(&shared),
+                                            buf_bytes(&local), in.local_yields},
                        &merged) &&
            blobs_put(blobs, buf_bytes(&merged), ret) == 0;
 }

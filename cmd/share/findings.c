@@ -444,8 +444,7 @@ void findings_of_mounts(const struct runner *r, struct buf *to)
 
 /* --- the log --- */
 
-/* Two merged edits of a zone can have one serial number, so merges are named.
- */
+/* A merge is a version that nobody has written, so each one is named. */
 void findings_log_steps(struct ledger *l, const char *verb,
                         const struct steps *steps)
 {

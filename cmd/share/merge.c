@@ -3,13 +3,30 @@
 #include <ctype.h>
 #include <stdlib.h>
 
+#include "cmd/share/line_syntax.h"
 #include "lib/base/arena.h"
+#include "lib/base/line_diff.h"
 #include "lib/base/omap.h"
 #include "lib/base/text.h"
 
+/* A text's is BREAK_NONE unless all its line breaks are the same. */
+enum line_break { BREAK_NONE, BREAK_LF, BREAK_CRLF };
+
+struct line {
+    struct bytes words; /* without the line break */
+    enum line_break end;
+};
+
 struct lines {
-    const struct bytes *all; /* each has its newline */
+    const struct line *all;
     size_t count;
+};
+
+struct text {
+    struct lines lines;
+    struct bytes normalized; /* each line ends with LF */
+    enum line_break style;
+    bool lacks_last_break;
 };
 
 /* It replaces the lines of the base from `start` up to `end`. */
@@ -17,7 +34,7 @@ struct hunk {
     size_t start, end;
     struct lines added;
     size_t order;
-    bool yields, is_dropped;
+    bool is_second, is_dropped;
 };
 
 struct hunks {
@@ -25,71 +42,143 @@ struct hunks {
     size_t count, capacity;
 };
 
-bool merge_accepts(struct bytes text)
-{
-    return text.size == 0 || (text.data[text.size - 1] == '\n' &&
-                              memchr(text.data, 0, text.size) == NULL);
-}
+/* --- reading --- */
 
-static struct lines split(struct arena *arena, struct bytes text)
+static struct line take_line(struct bytes *text)
 {
-    struct bytes *all = NULL;
-    size_t count = 0, capacity = 0;
-    while (text.size > 0) {
-        const uint8_t *end = memchr(text.data, '\n', text.size);
-        const size_t size =
-            end != NULL ? (size_t)(end + 1 - text.data) : text.size;
-        all = arena_grow(arena, all, count, &capacity, sizeof *all);
-        all[count++] = (struct bytes){text.data, size};
-        text = bytes_after(text, size);
+    const uint8_t *lf = memchr(text->data, '\n', text->size);
+    struct line line = {*text, BREAK_NONE};
+    if (lf == NULL) {
+        *text = BYTES_NONE;
+        return line;
     }
-    return (struct lines){all, count};
+    const size_t size = (size_t)(lf - text->data);
+    line.end = size > 0 && lf[-1] == '\r' ? BREAK_CRLF : BREAK_LF;
+    line.words.size = size - (line.end == BREAK_CRLF);
+    *text = bytes_after(*text, size + 1);
+    return line;
 }
 
-/* --- reading a diff --- */
-
-/* Parses "START[,COUNT]". An empty range follows the line START. */
-static bool take_range(const char **text, size_t limit, size_t *ret_start,
-                       size_t *ret_count)
+/* Returns false for what is never merged. */
+static bool read_text(struct arena *arena, struct bytes data, struct text *ret)
 {
-    char *end;
-    const unsigned long start = strtoul(*text, &end, 10);
-    *ret_count = *end == ',' ? strtoul(end + 1, &end, 10) : 1;
-    *ret_start = start - (*ret_count > 0);
-    *text = end;
-    return *ret_start <= limit && *ret_count <= limit - *ret_start;
+    scoped_buf normalized = {0};
+    struct line *all = NULL;
+    size_t count = 0, capacity = 0, breaks[BREAK_CRLF + 1] = {0};
+    if (data.size > 0 && memchr(data.data, '\0', data.size) != NULL) {
+        return false;
+    }
+    while (data.size > 0) {
+        const struct line line = take_line(&data);
+        if (line_is_soa(line.words)) {
+            return false;
+        }
+        all = arena_grow(arena, all, count, &capacity, sizeof *all);
+        all[count++] = line;
+        breaks[line.end]++;
+        buf_append(&normalized, line.words);
+        buf_append_byte(&normalized, '\n');
+    }
+    *ret = (struct text){
+        .lines = {all, count},
+        .normalized = bytes_of(arena_text(arena, buf_bytes(&normalized))),
+        .lacks_last_break = breaks[BREAK_NONE] > 0};
+    if ((breaks[BREAK_LF] > 0) != (breaks[BREAK_CRLF] > 0)) {
+        ret->style = breaks[BREAK_LF] > 0 ? BREAK_LF : BREAK_CRLF;
+    }
+    return true;
 }
 
-static bool read_hunks(struct arena *arena, size_t base_count,
-                       struct edited_text edit, struct hunks *to)
+static void add_hunks(struct arena *arena, const struct text *base,
+                      const struct text *edit, bool is_second, struct hunks *to)
 {
-    const struct lines text = split(arena, edit.text);
-    const struct lines diff = split(arena, edit.diff);
-    size_t size = base_count;
-    for (size_t i = 0; i < diff.count; i++) {
-        struct hunk h = {.order = to->count, .yields = edit.yields};
-        size_t removed, first;
-        if (!bytes_starts_with(diff.all[i], bytes_of("@@ -"))) {
+    struct text_lines old, now;
+    line_diff(base->normalized, edit->normalized, &old, &now, arena);
+    for (size_t i = 0, k = 0; i < old.count || k < now.count; i++, k++) {
+        struct hunk h = {
+            .start = i, .order = to->count, .is_second = is_second};
+        while (old.is_changed[i]) {
+            i++;
+        }
+        h.end = i;
+        h.added.all = now.is_changed[k] ? &edit->lines.all[k] : NULL;
+        for (; now.is_changed[k]; k++) {
+            h.added.count++;
+        }
+        if (h.end > h.start || h.added.count > 0) {
+            to->all =
+                arena_grow(arena, to->all, to->count, &to->capacity, sizeof h);
+            to->all[to->count++] = h;
+        }
+    }
+}
+
+/* --- one setting that both edits add --- */
+
+/* Where a line, or a keyword, occurs. */
+struct usage {
+    struct omap_node node;
+    size_t in_base;
+    bool is_added[2]; /* by the first edit, and by the second */
+};
+
+static struct usage *usage_of(struct arena *arena, struct omap *all,
+                              struct bytes key)
+{
+    struct omap_node *node = omap_find(all, key);
+    if (node == NULL) {
+        struct usage *fresh = arena_get_zeroed(arena, sizeof *fresh);
+        node = &fresh->node;
+        node->key = key;
+        (void)omap_insert(all, node);
+    }
+    return container_of(node, struct usage, node);
+}
+
+/* Many formats, such as sshd's, ignore the case of a keyword. */
+static struct usage *keyword_usage(struct arena *arena, struct omap *all,
+                                   struct bytes line)
+{
+    char *keyword = arena_text(arena, line_keyword(line));
+    for (char *c = keyword; *c != '\0'; c++) {
+        *c = (char)tolower((unsigned char)*c);
+    }
+    return usage_of(arena, all, bytes_of(keyword));
+}
+
+/* Whether each edit adds a line that the other lacks, with the same keyword. A
+ * keyword that the base repeats, such as "allow", makes a list instead. */
+static bool add_same_setting(struct arena *arena, struct lines base,
+                             const struct hunks *hunks)
+{
+    struct omap lines = {0}, keywords = {0};
+    for (size_t i = 0; i < base.count; i++) {
+        keyword_usage(arena, &keywords, base.all[i].words)->in_base++;
+    }
+    for (size_t i = 0; i < hunks->count; i++) {
+        const struct hunk *h = &hunks->all[i];
+        for (size_t k = 0; k < h->added.count; k++) {
+            struct usage *line = usage_of(arena, &lines, h->added.all[k].words);
+            line->is_added[h->is_second] = true;
+        }
+    }
+    for (struct omap_node *n = omap_first(&lines); n != NULL;
+         n = omap_next(n)) {
+        const struct usage *line = container_of(n, struct usage, node);
+        if (line->is_added[0] == line->is_added[1]) {
             continue;
         }
-        const char *at = arena_text(arena, bytes_after(diff.all[i], 4));
-        if (!take_range(&at, base_count, &h.start, &removed) ||
-            strncmp(at, " +", 2) != 0) {
-            return false;
+        struct usage *keyword = keyword_usage(arena, &keywords, n->key);
+        keyword->is_added[line->is_added[1]] = true;
+        if (keyword->node.key.size > 0 && keyword->in_base < 2 &&
+            keyword->is_added[0] && keyword->is_added[1]) {
+            return true;
         }
-        at += 2;
-        if (!take_range(&at, text.count, &first, &h.added.count)) {
-            return false;
-        }
-        h.end = h.start + removed;
-        h.added.all = h.added.count > 0 ? text.all + first : NULL;
-        size += h.added.count - removed;
-        to->all =
-            arena_grow(arena, to->all, to->count, &to->capacity, sizeof h);
-        to->all[to->count++] = h;
     }
-    return size == text.count;
+    return false;
 }
+
+/* --- combining --- */
 
 static int compare_hunks(const void *one, const void *other)
 {
@@ -103,19 +192,17 @@ static int compare_hunks(const void *one, const void *other)
     return a->order < b->order ? -1 : 1;
 }
 
-/* --- combining --- */
-
-/* The hunks of each edit are in order. */
+/* Lets the second edit yield. The hunks of each edit are in order. */
 static void drop_overwritten(struct hunks *hunks)
 {
     size_t kept = 0, other = 0;
     for (size_t i = 0; i < hunks->count; i++) {
         struct hunk *h = &hunks->all[i];
-        if (!h->yields || h->added.count > h->end - h->start) {
+        if (!h->is_second || h->added.count > h->end - h->start) {
             continue;
         }
-        while (other < hunks->count &&
-               (hunks->all[other].yields || hunks->all[other].end < h->end)) {
+        while (other < hunks->count && (hunks->all[other].is_second ||
+                                        hunks->all[other].end < h->end)) {
             other++;
         }
         h->is_dropped =
@@ -134,18 +221,9 @@ static bool contains(struct lines whole, struct lines part)
 {
     size_t found = 0;
     for (size_t i = 0; i < whole.count && found < part.count; i++) {
-        found += bytes_equal(whole.all[i], part.all[found]);
+        found += bytes_equal(whole.all[i].words, part.all[found].words);
     }
     return found == part.count;
-}
-
-static bool has_word(struct bytes line)
-{
-    bool has = false;
-    for (size_t i = 0; i < line.size && !has; i++) {
-        has = isalnum(line.data[i]) || line.data[i] >= 0x80;
-    }
-    return has;
 }
 
 /* Empty lines and braces do not count. */
@@ -155,22 +233,13 @@ static bool have_common_line(struct arena *arena, struct lines a,
     struct omap of_a = {0};
     bool have = false;
     for (size_t i = 0; i < a.count; i++) {
-        struct omap_node *node = arena_get_zeroed(arena, sizeof *node);
-        node->key = a.all[i];
-        (void)omap_insert(&of_a, node);
+        (void)usage_of(arena, &of_a, a.all[i].words);
     }
     for (size_t i = 0; i < b.count && !have; i++) {
-        have = has_word(b.all[i]) && omap_find(&of_a, b.all[i]) != NULL;
+        have = line_has_word(b.all[i].words) &&
+               omap_find(&of_a, b.all[i].words) != NULL;
     }
     return have;
-}
-
-static void put_lines(struct buf *to, struct lines lines, size_t start,
-                      size_t end)
-{
-    for (size_t i = start; i < end; i++) {
-        buf_append(to, lines.all[i]);
-    }
 }
 
 enum overlap { OVERLAP_NONE, OVERLAP_IN_LAST, OVERLAP_IN_NEXT, OVERLAP_CLASH };
@@ -195,35 +264,99 @@ static enum overlap overlap_of(struct arena *arena, const struct hunk *last,
     return clashes ? OVERLAP_CLASH : OVERLAP_NONE;
 }
 
-bool merge_texts(struct bytes base, struct edited_text first,
-                 struct edited_text second, struct buf *to)
+/* A line's break is written when the next line comes, or the text ends. */
+struct output {
+    struct buf *to;
+    enum line_break converted; /* if an edit has changed all line breaks */
+    enum line_break usual;     /* for a line that had none */
+    enum line_break pending;
+};
+
+static void put_pending_break(struct output *out)
 {
-    scoped_arena arena = {0};
-    struct hunks hunks = {0};
-    const struct lines old = split(&arena, base);
-    if (!merge_accepts(base) || !merge_accepts(first.text) ||
-        !merge_accepts(second.text) ||
-        !read_hunks(&arena, old.count, first, &hunks) ||
-        !read_hunks(&arena, old.count, second, &hunks) || hunks.count == 0) {
-        return false;
+    if (out->pending != BREAK_NONE) {
+        buf_puts(out->to, out->pending == BREAK_CRLF ? "\r\n" : "\n");
     }
-    drop_overwritten(&hunks);
-    qsort(hunks.all, hunks.count, sizeof *hunks.all, compare_hunks);
-    const struct hunk *last = hunks.all;
-    put_lines(to, old, 0, last->start);
-    for (size_t i = 1; i < hunks.count; i++) {
-        const struct hunk *next = &hunks.all[i];
-        const enum overlap overlap = overlap_of(&arena, last, next);
+}
+
+static void put_lines(struct output *out, struct lines lines, size_t start,
+                      size_t end)
+{
+    for (size_t i = start; i < end; i++) {
+        const struct line *line = &lines.all[i];
+        put_pending_break(out);
+        buf_append(out->to, line->words);
+        out->pending = out->converted != BREAK_NONE ? out->converted
+                       : line->end != BREAK_NONE    ? line->end
+                                                    : out->usual;
+    }
+}
+
+static bool put_hunks(struct arena *arena, struct lines base,
+                      struct hunks *hunks, struct output *out)
+{
+    if (hunks->count == 0) {
+        put_lines(out, base, 0, base.count);
+        return true;
+    }
+    qsort(hunks->all, hunks->count, sizeof *hunks->all, compare_hunks);
+    const struct hunk *last = hunks->all;
+    put_lines(out, base, 0, last->start);
+    for (size_t i = 1; i < hunks->count; i++) {
+        const struct hunk *next = &hunks->all[i];
+        const enum overlap overlap = overlap_of(arena, last, next);
         if (overlap == OVERLAP_CLASH) {
             return false;
         }
         if (overlap == OVERLAP_NONE) {
-            put_lines(to, last->added, 0, last->added.count);
-            put_lines(to, old, last->end, next->start);
+            put_lines(out, last->added, 0, last->added.count);
+            put_lines(out, base, last->end, next->start);
         }
         last = overlap == OVERLAP_IN_LAST ? last : next;
     }
-    put_lines(to, last->added, 0, last->added.count);
-    put_lines(to, old, last->end, old.count);
+    put_lines(out, last->added, 0, last->added.count);
+    put_lines(out, base, last->end, base.count);
+    return true;
+}
+
+static enum line_break conversion(const struct text *base,
+                                  const struct text *edit)
+{
+    return edit->style != base->style ? edit->style : BREAK_NONE;
+}
+
+bool merge_texts(struct merge_texts in, struct buf *to)
+{
+    scoped_arena arena = {0};
+    struct hunks hunks = {0};
+    struct text base, first, second;
+    if (!read_text(&arena, in.base, &base) ||
+        !read_text(&arena, in.first, &first) ||
+        !read_text(&arena, in.second, &second)) {
+        return false;
+    }
+    add_hunks(&arena, &base, &first, false, &hunks);
+    add_hunks(&arena, &base, &second, true, &hunks);
+    if (in.second_yields) {
+        drop_overwritten(&hunks);
+    } else if (add_same_setting(&arena, base.lines, &hunks)) {
+        return false;
+    }
+    struct output out = {.to = to,
+                         .converted = conversion(&base, &first) != BREAK_NONE
+                                          ? first.style
+                                          : conversion(&base, &second),
+                         .usual =
+                             base.style == BREAK_CRLF ? BREAK_CRLF : BREAK_LF};
+    if (!put_hunks(&arena, base.lines, &hunks, &out)) {
+        return false;
+    }
+    const bool lacks_last_break =
+        first.lacks_last_break != base.lacks_last_break
+            ? first.lacks_last_break
+            : second.lacks_last_break;
+    if (!lacks_last_break) {
+        put_pending_break(&out);
+    }
     return true;
 }

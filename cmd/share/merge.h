@@ -1,26 +1,29 @@
 /* Merges two edits of a text by lines. This module does no I/O.
  *
- * diff3(1) takes two additions at one place for a conflict, although that is
- * what two machines do when each appends its line. So diff(1) finds the edits,
- * and this module combines them. */
+ * It differs from diff3(1) where configuration files need that:
+ *
+ * - Two additions at one place both stay, because that is what two machines do
+ *   when each appends its line to a list.
+ * - Edits of different places conflict if both add the same setting, such as
+ *   "max_clients = 100" and "max_clients = 200".
+ * - A DNS zone is never merged, because the result would need a new serial.
+ * - Lines are compared without their line breaks. */
 #ifndef CMD_SHARE_MERGE_H
 #define CMD_SHARE_MERGE_H
 
 #include "lib/base/buf.h"
 
-/* An edited text, and the output of `diff -U0` from the base to that text. */
-struct edited_text {
-    struct bytes text, diff;
-    /* Where the other edit replaces all the lines of one of its changes, that
-     * change is dropped, unless it has lengthened the text. */
-    bool yields;
+struct merge_texts {
+    /* Of two additions at one place, that of `first` comes first. */
+    struct bytes base, first, second;
+    /* `second` is a daemon's own change, which stays on its machine. It may add
+     * a setting that `first` adds too. Where `first` replaces all the lines of
+     * one of its hunks, that hunk is dropped, unless it lengthens the text. */
+    bool second_yields;
 };
 
-/* Whether it is a text that ends with a complete line. */
-bool merge_accepts(struct bytes text);
-/* Appends the result, or returns false if the edits conflict. Of two additions
- * at one place, that of `first` comes first. */
-bool merge_texts(struct bytes base, struct edited_text first,
-                 struct edited_text second, struct buf *to);
+/* Appends the result. Returns false if the edits conflict, or if a text has a
+ * NUL or is a DNS zone. */
+bool merge_texts(struct merge_texts in, struct buf *to);
 
 #endif

@@ -21,7 +21,7 @@ static uint64_t hash_of_inputs(const struct version_pair *pair,
 
 /* --- taking the changes out --- */
 
-/* The result is kept, because a merge starts programs. */
+/* The result is kept, because a merge reads and compares three files. */
 static void strip_edit(struct own_writes *o, const struct facts *f)
 {
     const struct entry *now = &o->scanned;

@@ -215,7 +215,7 @@ bool entries_merge(const struct facts *f, struct merge_input in,
            merge_number(base->gid, local->gid, shared->gid, &ret->gid);
 }
 
-/* The result is kept, because a merge starts programs. */
+/* The result is kept, because a merge reads and compares three files. */
 static bool merge(struct share_path *p, const struct facts *f)
 {
     const struct entry three[] = {p->base, p->local, p->shared};

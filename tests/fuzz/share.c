@@ -3,7 +3,7 @@
  * setting's value, the text fills one line of a drop-in, and is read back.
  *
  * With a checksum, it is read as a ledger, whose keys stay within their roots.
- * Split at its NULs, it is the three texts and two diffs of a merge. */
+ * Split at its NULs, it is the three texts of a merge. */
 
 #include "cmd/share/ledger_codec.h"
 #include "cmd/share/merge.h"
@@ -56,7 +56,7 @@ static void check_ledger(struct bytes data, struct arena *arena)
 
 static void check_merge(struct bytes data)
 {
-    struct bytes parts[5];
+    struct bytes parts[3];
     scoped_buf merged = {0};
     for (size_t i = 0; i < count_of(parts); i++) {
         parts[i] = (struct bytes){data.data, 0};
@@ -65,11 +65,11 @@ static void check_merge(struct bytes data)
         }
         data = bytes_after(data, parts[i].size + (parts[i].size < data.size));
     }
-    must(!merge_texts(
-             parts[0], (struct edited_text){parts[1], parts[2], false},
-             (struct edited_text){parts[3], parts[4], parts[0].size % 2 == 0},
-             &merged) ||
-         merge_accepts(buf_bytes(&merged)));
+    const struct merge_texts in = {parts[0], parts[1], parts[2],
+                                   parts[0].size % 2 == 0};
+    /* No line is written twice, but each may gain a CR and an LF. */
+    must(!merge_texts(in, &merged) ||
+         merged.size <= 3 * (in.base.size + in.first.size + in.second.size));
 }
 
 /* Appends the assignment as systemd has it after expanding specifiers. */
@@ -125,10 +125,9 @@ static void seed_ledger(struct buf *to)
 
 bool fuzz_seed(size_t n, struct buf *to)
 {
-    static const char merge[] =
-        "a\nb\nc\n\0"
-        "A\nb\nc\nx\n\0@@ -1 +1 @@\n@@ -3,0 +4 @@\n\0"
-        "a\nc\ny\nz\n\0@@ -2 +1,0 @@\n@@ -3,0 +3,2 @@\n";
+    static const char merge[] = "a\nb\nc\n\0"
+                                "A\r\nb\r\nc\r\nx = 1\r\n\0"
+                                "a\nc\ny: 2\n# z";
     if (n < OUTCOMES) {
         const bool is_claim = n == OUTCOME_TRYING;
         const struct verdict v = {.outcome =

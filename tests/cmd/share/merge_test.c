@@ -19,52 +19,50 @@ static void put(const char *dir, const char *name, const char *text)
     EXPECT_INT(file_write(dir, name, 0600, bytes_of(text), &fault), ST_OK);
 }
 
-static struct bytes get(const char *dir, const char *name, struct buf *ret)
+static bool merge(struct texts t, struct buf *ret)
 {
-    struct fault fault;
-    EXPECT_INT(file_read(dir, name, ret, &fault), ST_OK);
-    return buf_bytes(ret);
+    return merge_texts((struct merge_texts){bytes_of(t.base), bytes_of(t.first),
+                                            bytes_of(t.second), second_yields},
+                       ret);
 }
 
-/* Merges with the hunks of diff(1). If diff3(1) merges the texts too, the
- * results must be equal. */
-static bool merge(struct texts t, struct buf *ret, bool *ret_has_diff3)
+/* Returns false if diff3(1) finds a conflict. */
+static bool merge_with_diff3(struct texts t, struct buf *ret)
 {
     static const char *dir;
-    scoped_buf command = {0}, first = {0}, second = {0}, wanted = {0};
+    scoped_buf command = {0};
+    struct fault fault;
     dir = dir != NULL ? dir : test_directory();
     put(dir, "base", t.base);
     put(dir, "first", t.first);
     put(dir, "second", t.second);
-    buf_printf(&command,
-               "cd '%s' || exit 2; diff -U0 base first >1; "
-               "diff -U0 base second >2; diff3 -m -E first base second >3",
+    buf_printf(&command, "cd '%s' || exit 2; diff3 -m -E first base second >3",
                dir);
-    /* NOLINTNEXTLINE(cert-env33-c): it runs diff and diff3 */
+    /* NOLINTNEXTLINE(cert-env33-c): it runs diff3 */
     const int status = system(buf_text(&command));
     EXPECT(WIFEXITED(status) && WEXITSTATUS(status) < 2);
-    const bool is_merged = merge_texts(
-        bytes_of(t.base),
-        (struct edited_text){bytes_of(t.first), get(dir, "1", &first), false},
-        (struct edited_text){bytes_of(t.second), get(dir, "2", &second),
-                             second_yields},
-        ret);
-    *ret_has_diff3 = WEXITSTATUS(status) == 0;
-    if (is_merged && *ret_has_diff3) {
-        EXPECT_BYTES(buf_bytes(ret), get(dir, "3", &wanted));
-    }
-    return is_merged;
+    EXPECT_INT(file_read(dir, "3", ret, &fault), ST_OK);
+    return WEXITSTATUS(status) == 0;
 }
 
 /* NULL stands for a conflict. */
 static void expect_merge(struct texts t, const char *wanted)
 {
     scoped_buf merged = {0};
-    bool has_diff3;
-    EXPECT_INT(merge(t, &merged, &has_diff3), wanted != NULL);
-    if (wanted != NULL) {
-        EXPECT_TEXT(buf_text(&merged), wanted);
-    }
+    EXPECT_TEXT(merge(t, &merged) ? buf_text(&merged) : "a conflict",
+                wanted != NULL ? wanted : "a conflict");
+}
+
+/* Each side appends one of the lines. */
+static void expect_appends(const char *base, const char *one, const char *other,
+                           bool are_joined)
+{
+    scoped_buf first = {0}, second = {0}, both = {0};
+    buf_printf(&first, "%s%s\n", base, one);
+    buf_printf(&second, "%s%s\n", base, other);
+    buf_printf(&both, "%s%s\n%s\n", base, one, other);
+    expect_merge((struct texts){base, buf_text(&first), buf_text(&second)},
+                 are_joined ? buf_text(&both) : NULL);
 }
 
 TEST(merge, edits_of_different_lines_are_combined)
@@ -116,36 +114,95 @@ TEST(merge, edits_of_one_line_conflict)
     expect_merge((struct texts){"a\nb\nc\n", "c\n", "a\nx\nb\nc\n"}, NULL);
 }
 
-TEST(merge, a_line_may_look_like_the_header_of_a_hunk)
+TEST(merge, two_values_of_one_setting_conflict)
 {
-    expect_merge((struct texts){"a\nb\n", "@@ -1 +1 @@\na\nb\n", "a\nb\nc\n"},
-                 "@@ -1 +1 @@\na\nb\nc\n");
+    expect_appends("a\n", "max_clients = 100", "max_clients = 200", false);
+    expect_appends("", "max=1", "\tmax 2", false);
+    expect_appends("max: 0\n", "max: 1", "max: 2", false);
+    expect_appends("", "alice:$1$x:1", "alice:$1$y:1", false);
+    expect_appends("", "Port 22", "port 23", false);
+    expect_appends("#max 1\n#max 2\n", "max 1", "max 2", false);
+    expect_appends("", "10.0.0.1 OK", "10.0.0.1 REJECT", false);
+    expect_merge((struct texts){"a\nb\n", "max 1\na\nb\n", "a\nb\nmax 2\n"},
+                 NULL);
+    expect_merge(
+        (struct texts){"max 0\nb\n", "max 1\nb\n", "max 0\nb\nmax 2\n"}, NULL);
 }
 
-TEST(merge, only_whole_lines_of_text_are_accepted)
+TEST(merge, a_word_that_the_file_repeats_makes_a_list)
 {
-    EXPECT(merge_accepts(bytes_of("")));
-    EXPECT(!merge_accepts((struct bytes){(const uint8_t *)"a\0b\n", 4}));
-    expect_merge((struct texts){"a\nb\nc\n", "A\nb\nc\n", "a\nb\nC"}, NULL);
+    expect_appends("ssh-ed25519 A\nssh-ed25519 B\n", "ssh-ed25519 C",
+                   "ssh-ed25519 D", true);
+    expect_appends("ssh-ed25519 A\n", "ssh-ed25519 C", "ssh-ed25519 D", false);
+    expect_merge((struct texts){"listen 1\nb\nlisten 2\n",
+                                "listen 3\nb\nlisten 2\n",
+                                "listen 1\nb\nlisten 4\n"},
+                 "listen 3\nb\nlisten 4\n");
+    expect_merge((struct texts){"", "allow x\n", "allow x\nallow y\n"},
+                 "allow x\nallow y\n");
 }
 
-TEST(merge, a_diff_that_does_not_fit_is_refused)
+TEST(merge, comments_addresses_and_times_are_not_one_setting)
 {
-    static const char *const diffs[] = {"",
-                                        "@@ -2,0 +2 @@\n",
-                                        "@@ -1,0 +3 @@\n",
-                                        "@@ -0,1 +1,2 @@\n",
-                                        "@@ -1,0 +1,2 @@\n",
-                                        "@@ -1,-1 +2 @@\n",
-                                        "@@ -1,0\n"};
-    const struct edited_text good = {bytes_of("x\na\n"),
-                                     bytes_of("@@ -0,0 +1 @@\n"), false};
-    for (size_t i = 0; i < count_of(diffs); i++) {
-        scoped_buf merged = {0};
-        const struct edited_text bad = {bytes_of("a\ny\n"), bytes_of(diffs[i]),
-                                        false};
-        EXPECT(!merge_texts(bytes_of("a\n"), good, bad, &merged));
-    }
+    expect_appends("", "# by me", "# by you", true);
+    expect_appends("", "#max 1", "#max 2", true);
+    expect_appends("", " ;max 1", " ;max 2", true);
+    expect_appends("", "//max 1", "//max 2", true);
+    expect_appends("", "- one", "- two", true);
+    expect_appends("", "0 3 * * * root a", "0 4 * * * root b", true);
+    expect_appends("", "*/5 * * * * root a", "*/5 * * * * root b", true);
+    expect_appends("", "10.0.0.1 a", "10.0.0.2 b", true);
+    expect_appends("", "fd00::1 a", "fd00::2 b", true);
+    expect_appends("", "https://a.example", "https://b.example", true);
+    expect_appends("", "net.core.a=1", "net.core.b=1", true);
+}
+
+TEST(merge, a_daemon_keeps_its_own_line_beside_an_edit_with_the_same_word)
+{
+    second_yields = true;
+    expect_appends("port 1\n", "user alice on", "user default on", true);
+    second_yields = false;
+}
+
+TEST(merge, a_dns_zone_is_never_merged)
+{
+    expect_appends("@ IN SOA ns root 1 2 3 4 5\n", "a A 1", "b A 2", false);
+    expect_appends("a.\t1h in\tsoa ns root (\n1 )\n", "a A 1", "b A 2", false);
+    expect_appends("$ORIGIN a.\n  SOA ns root (\n", "a A 1", "b A 2", false);
+    expect_appends("; SOA and NS\nnotify the SOA host\n", "a 1", "b 2", true);
+}
+
+TEST(merge, a_missing_last_line_break_is_a_change_of_its_own)
+{
+    expect_merge((struct texts){"a\nb\nc", "A\nb\nc", "a\nb\nC"}, "A\nb\nC");
+    expect_merge((struct texts){"a\nb", "A\nb\n", "a\nB"}, "A\nB\n");
+    expect_merge((struct texts){"a\nb\n", "A\nb\n", "a\nB"}, "A\nB");
+    expect_merge((struct texts){"a", "a\nx", "a\ny"}, "a\nx\ny");
+    expect_merge((struct texts){"a\r\n", "a\r\nx", "a\r\ny\r\n"},
+                 "a\r\nx\r\ny");
+    expect_merge((struct texts){"a\n", "a\nx\n", "a\nx"}, "a\nx");
+}
+
+TEST(merge, line_breaks_neither_conflict_nor_double_a_line)
+{
+    expect_merge((struct texts){"a\nb\n", "A\r\nb\r\n", "a\nB\n"},
+                 "A\r\nB\r\n");
+    expect_merge((struct texts){"a\r\nb\r\n", "A\r\nb\r\n", "a\nB\n"},
+                 "A\nB\n");
+    expect_merge((struct texts){"a\r\n", "a\r\nx\r\n", "a\r\nx\n"},
+                 "a\r\nx\r\n");
+    expect_merge((struct texts){"a\r\nb\nc\n", "a\r\nB\nc\n", "a\r\nb\nC\r\n"},
+                 "a\r\nB\nC\r\n");
+    expect_merge((struct texts){"a\nb\n", "a\r\nb\r\n", "a\nb"}, "a\r\nb");
+}
+
+TEST(merge, a_binary_file_is_never_merged)
+{
+    scoped_buf merged = {0};
+    const struct bytes binary = {(const uint8_t *)"a\nb\n\0\n", 6};
+    EXPECT(!merge_texts((struct merge_texts){bytes_of("a\nb\n"),
+                                             bytes_of("A\nb\n"), binary, false},
+                        &merged));
 }
 
 static const char *edit(struct prng *p, char side, struct buf *ret)
@@ -171,14 +228,13 @@ TEST(merge, whatever_diff3_merges_has_its_result)
         buf_printf(&base, "line %d\n", i);
     }
     for (size_t left = test_is_soak() ? 1000 : 20; left > 0;) {
-        scoped_buf first = {0}, second = {0}, merged = {0};
+        scoped_buf first = {0}, second = {0}, wanted = {0};
         struct texts t = {.base = buf_text(&base)};
-        bool has_diff3;
         t.first = edit(&p, 'x', &first);
         t.second = edit(&p, 'y', &second);
-        if (strcmp(t.first, t.second) != 0) {
-            EXPECT(merge(t, &merged, &has_diff3) || !has_diff3);
-            left -= has_diff3;
+        if (merge_with_diff3(t, &wanted)) {
+            expect_merge(t, buf_text(&wanted));
+            left--;
         }
     }
 }

@@ -167,41 +167,6 @@ static struct bytes render(const struct text *t, struct buf *to)
     return buf_bytes(to);
 }
 
-/* Writes the headers of `diff -U0`, from a longest common subsequence. */
-static struct bytes diff(const struct text *a, const struct text *b,
-                         struct buf *to)
-{
-    static uint8_t common[TEXT_MAX + 1][TEXT_MAX + 1];
-    for (size_t i = a->count + 1; i-- > 0;) {
-        for (size_t k = b->count + 1; k-- > 0;) {
-            if (i == a->count || k == b->count) {
-                common[i][k] = 0;
-            } else if (a->lines[i] == b->lines[k]) {
-                common[i][k] = common[i + 1][k + 1] + 1;
-            } else {
-                const uint8_t down = common[i + 1][k], on = common[i][k + 1];
-                common[i][k] = down > on ? down : on;
-            }
-        }
-    }
-    for (size_t i = 0, k = 0; i < a->count || k < b->count; i++, k++) {
-        const size_t from = i, first = k;
-        while (i < a->count && k < b->count ? a->lines[i] != b->lines[k]
-                                            : i < a->count || k < b->count) {
-            const bool removes =
-                k == b->count ||
-                (i < a->count && common[i + 1][k] >= common[i][k + 1]);
-            i += removes;
-            k += !removes;
-        }
-        if (i > from || k > first) {
-            buf_printf(to, "@@ -%zu,%zu +%zu,%zu @@\n", from + (i > from),
-                       i - from, first + (k > first), k - first);
-        }
-    }
-    return buf_bytes(to);
-}
-
 struct entry without_own_lines(const struct entry *e)
 {
     const struct text *all = text_of(e);
@@ -219,17 +184,12 @@ bool files_merge(void *arg, struct merge_input in, struct entry *ret)
     const struct text *base = text_of(in.base), *local = text_of(in.local);
     const struct text *shared = text_of(in.shared);
     scoped_buf old = {0}, first = {0}, second = {0}, merged = {0};
-    scoped_buf first_diff = {0}, second_diff = {0};
     struct text t = {0};
     (void)arg;
-    if (!merge_texts(render(base, &old),
-                     (struct edited_text){render(shared, &first),
-                                          diff(base, shared, &first_diff),
-                                          false},
-                     (struct edited_text){render(local, &second),
-                                          diff(base, local, &second_diff),
-                                          in.local_yields},
-                     &merged)) {
+    if (!merge_texts(
+            (struct merge_texts){render(base, &old), render(shared, &first),
+                                 render(local, &second), in.local_yields},
+            &merged)) {
         return false;
     }
     for (const char *at = buf_text(&merged); *at != '\0';

@@ -81,7 +81,7 @@ def an_edit_right_after_the_first_start_is_not_taken_for_a_joining_machines_file
 
 # --- two editors ---
 
-@test(limit=90, needs=["diff3"])
+@test(limit=90)
 def edits_of_different_lines_merge(base):
     with sharing(base, {"conf": LINES}) as share:
         with stopped(share):
@@ -92,7 +92,7 @@ def edits_of_different_lines_merge(base):
         expect("a merge of two edits of" in share.output(), "the merge is not logged")
 
 
-@test(limit=90, needs=["diff3"])
+@test(limit=90)
 def a_conflict_keeps_both_versions_until_an_order_saves_one(base):
     with sharing(base, {"conf": b"0\n", "other": b"0\n"}) as share:
         for order, here, there in ("reset", b"1\n", b"2\n"), ("publish", b"3\n", b"4\n"):

@@ -1,8 +1,8 @@
 /* Finds the lines in which two texts differ, by the linear-space algorithm of
  * E. Myers, "An O(ND) Difference Algorithm and Its Variations" (1986). The
  * result is minimal, unless thousands of lines have changed their order. */
-#ifndef CMD_CTL_LINE_DIFF_H
-#define CMD_CTL_LINE_DIFF_H
+#ifndef LIB_BASE_LINE_DIFF_H
+#define LIB_BASE_LINE_DIFF_H
 
 #include "lib/base/arena.h"
 

@@ -1,4 +1,4 @@
-#include "cmd/ctl/line_diff.h"
+#include "lib/base/line_diff.h"
 
 #include <stddef.h>
 #include <stdlib.h>

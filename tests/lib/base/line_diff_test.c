@@ -1,4 +1,4 @@
-#include "cmd/ctl/line_diff.h"
+#include "lib/base/line_diff.h"
 
 #include "lib/base/buf.h"
 #include "lib/base/prng.h"
