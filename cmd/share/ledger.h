@@ -112,6 +112,7 @@ struct share_path {
     int64_t changed_ns; /* its ctime */
     bool is_foreign;    /* a mount point or a special file */
     bool is_open;       /* for writing */
+    bool needs_sync;    /* a power cut may still damage that version */
     enum file_hold hold;
     struct scanned_file scanned;
 

@@ -181,6 +181,9 @@ static void update(struct local_scan *s, struct share_path *p,
     }
     const bool is_settled =
         !r->is_open && clock_ns(CLOCK_REALTIME) - changed_ns >= RACY_NS;
+    /* A rewrite with the same contents can be lost too. */
+    p->needs_sync |=
+        changed_ns != p->changed_ns || !entry_equal(now, &p->own.scanned);
     p->local = p->own.scanned = *now;
     p->changed_ns = changed_ns;
     p->is_foreign = r->is_foreign;

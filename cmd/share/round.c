@@ -20,6 +20,12 @@ struct round {
     struct verdict last; /* what to leave when the claim ends */
 };
 
+/* Any version that the rules see may become a base, or be published. */
+static bool scan_local(struct share_world *w)
+{
+    return w->read_local(w) && w->sync_local(w);
+}
+
 /* --- steps --- */
 
 static void add_step(struct steps *to, struct share_path *p,
@@ -225,7 +231,7 @@ static enum outcome load_earlier_files(struct round *r)
         p->tried = p->local;
     }
     if (w->facts.keeps_own_writes) { /* the daemon may write when it starts */
-        (void)w->read_local(w);
+        (void)scan_local(w);
     }
     if (!w->check(w)) {
         return OUTCOME_CHECK_FAILED;
@@ -268,7 +274,7 @@ static bool conclude_failure(struct round *r)
             rules_note_failure(l, p);
         }
     }
-    if (!w->read_local(w) || !w->read_service(w)) {
+    if (!scan_local(w) || !w->read_service(w)) {
         return false;
     }
     if (has_changed_meanwhile(r)) {
@@ -305,7 +311,7 @@ static bool conclude_success(struct round *r)
 {
     struct share_world *w = r->world;
     struct ledger *l = r->ledger;
-    if ((r->plan->installs && !w->commit(w)) || !w->read_local(w)) {
+    if ((r->plan->installs && !w->commit(w)) || !scan_local(w)) {
         w->memory.has_scanned = false; /* so recover_bases() follows */
         return false;
     }
@@ -464,7 +470,7 @@ static enum round_result work(struct share_world *w)
  * Once the shared files have moved on, its files would look like edits. */
 static bool recover_bases(struct share_world *w)
 {
-    if (!w->read_local(w)) {
+    if (!scan_local(w)) {
         return false;
     }
     rules_note_scan(&w->ledger, &w->memory);
@@ -486,9 +492,9 @@ static bool read_all(struct share_world *w)
         return false;
     }
     if (w->read_shared(w)) {
-        return w->read_service(w) && w->read_local(w);
+        return w->read_service(w) && scan_local(w);
     }
-    if (w->read_local(w)) {
+    if (scan_local(w)) {
         rules_note_scan(&w->ledger, &w->memory);
         (void)w->save(w); /* the round has failed anyway */
     }

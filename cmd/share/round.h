@@ -48,6 +48,8 @@ struct share_world {
     bool (*read_local)(struct share_world *w);
     bool (*read_shared)(struct share_world *w);
     bool (*read_service)(struct share_world *w);
+    /* Makes the versions durable that read_local() has found. */
+    bool (*sync_local)(struct share_world *w);
     bool (*save)(struct share_world *w);
 
     /* Until commit(), an installation is taken back, even after a crash.

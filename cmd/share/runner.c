@@ -13,6 +13,7 @@
 #include "cmd/share/authors.h"
 #include "cmd/share/check.h"
 #include "cmd/share/findings.h"
+#include "cmd/share/local_sync.h"
 #include "cmd/share/own_writes.h"
 #include "cmd/share/publisher.h"
 #include "cmd/share/roots.h"
@@ -228,6 +229,13 @@ static bool read_local(struct share_world *w)
     return succeeds(r, st, &why);
 }
 
+static bool sync_local(struct share_world *w)
+{
+    struct runner *r = runner_of(w);
+    struct fault why;
+    return succeeds(r, local_sync(&r->local.side, &why), &why);
+}
+
 static bool read_shared(struct share_world *w)
 {
     struct runner *r = runner_of(w);
@@ -295,7 +303,8 @@ static bool save(struct share_world *w)
 enum status runner_read(struct runner *r, struct fault *reterr)
 {
     r->failure = ST_OK;
-    return read_shared(&r->world) && read_local(&r->world)
+    return read_shared(&r->world) && read_local(&r->world) &&
+                   sync_local(&r->world)
                ? ST_OK
                : fault_set(reterr, r->failure, "%s", r->why.text);
 }
@@ -434,6 +443,7 @@ void runner_init(struct runner *r, const struct share_settings *settings)
     *r = (struct runner){.world = {.read_local = read_local,
                                    .read_shared = read_shared,
                                    .read_service = read_service,
+                                   .sync_local = sync_local,
                                    .save = save,
                                    .install = install,
                                    .commit = commit,

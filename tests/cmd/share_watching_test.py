@@ -29,10 +29,10 @@ def fill(top, *paths):
         put(top + "/" + path, b"0")
 
 
-def traced(base):
+def traced(base, calls="%file,%process"):
     """With -y, each line has the whole path."""
     os.mkdir(os.path.dirname(base + TRACE))
-    return ["strace", "-f", "-y", "-o", base + TRACE, "-e", "trace=%file,%process"]
+    return ["strace", "-f", "-y", "-o", base + TRACE, "-e", "trace=" + calls]
 
 
 def calls_since(base, start, pattern):
@@ -212,6 +212,28 @@ def another_machines_verdict_is_not_overwritten(base):
             os.setxattr(app, name, other)
             share.settle()
             expect_equal(os.getxattr(app, name), other)
+
+
+@test(limit=120, needs=["strace"])
+def a_changed_file_and_its_directory_are_synced_before_it_is_published(base):
+    """Otherwise a power cut could empty a file that is a base, and the damage would count as an edit."""
+    top = base + "/etc/app"
+    fill(top, *("sub/%d" % i for i in range(150)))
+
+    def syncs_since(start):
+        """Returns the call and the path of each sync of the local files, up to the first rename on the mount."""
+        text = re.split(r"renameat2\(\d+<%s/" % re.escape(root), read(base + TRACE)[start:].decode())[0]
+        return set(re.findall(r"(fsync|syncfs)\(\d+<(%s[^>]*)>" % re.escape(top), text))
+
+    with mounted(base) as root, Share(base, root, root + "/app", top, traced(base, "fsync,syncfs,renameat2")) as share:
+        share.settle()
+        expect_equal(syncs_since(0), {("syncfs", top)}, "the syncs of the first scan")
+        for _ in range(2):  # a rewrite with the same contents can be lost too
+            start = len(read(base + TRACE))
+            put(top + "/sub/7", b"new")
+            share.settle()
+            expect_equal(syncs_since(start), {("fsync", top + "/sub"), ("fsync", top + "/sub/7")}, "the syncs")
+            expect_equal(read(share.source + "/sub/7"), b"new", "the shared file")
 
 
 if __name__ == "__main__":

@@ -56,6 +56,8 @@ SHARE_BUGS = [
      "            p->keeps_copy = keeps_copy;", "            p->keeps_copy = keeps_copy && !BUG;"),
     ("share-command-keeps-no-copy", "a command keeps no copy of what it replaces", RULES,
      "entry_has_contents(loser) &&", "!BUG && entry_has_contents(loser) &&"),
+    ("share-base-not-synced", "a file becomes a base while a power cut can still empty it", ROUND,
+     "w->read_local(w) && w->sync_local(w);", "w->read_local(w) && (BUG || w->sync_local(w));"),
     # --- losing track ---
     ("share-old-files-published", "an old /etc is taken for an edit", RULES,
      "l->lost = LOST_OLD_FILES;", "l->lost = BUG ? l->lost : LOST_OLD_FILES;"),

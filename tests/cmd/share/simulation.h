@@ -63,6 +63,7 @@ struct node {
     struct entry entry;
     int64_t stamp; /* the ctime, or in the cluster the revision */
     bool is_open;
+    bool is_unsynced; /* a power cut empties such a file */
     struct versions earlier;
 };
 
@@ -132,11 +133,12 @@ struct simulation {
 
     bool has_faults, only_appends, is_distant, is_traced;
     bool keeps_own_writes;
-    bool has_orders;         /* --publish may have spread a daemon's lines */
-    bool restarts;           /* the service cannot reload */
-    size_t bystanders;       /* machines that have only a record */
-    size_t most_interrupted; /* services at one time */
-    uint64_t actions;        /* counts what an idle share must not do */
+    bool loses_unsynced_data; /* when a storm switches a machine off */
+    bool has_orders;          /* --publish may have spread a daemon's lines */
+    bool restarts;            /* the service cannot reload */
+    size_t bystanders;        /* machines that have only a record */
+    size_t most_interrupted;  /* services at one time */
+    uint64_t actions;         /* counts what an idle share must not do */
     uint64_t loads;
     char failure[200]; /* the first one */
 };
@@ -214,6 +216,8 @@ void cluster_notify(const struct machine *writer);
 void machine_kill(struct machine *m);
 /* Ends the share's process, and takes an installation back. */
 void machine_power_off(struct machine *m);
+/* Also loses the data of the files that nobody has synced. */
+void machine_cut_power(struct machine *m);
 void service_start(struct machine *m);
 void simulate(int64_t duration_ns);
 
@@ -223,6 +227,9 @@ void simulate(int64_t duration_ns);
 void user_write(struct machine *m, enum path p, size_t old, uint16_t line);
 /* Removes the path, and everything below it. */
 void user_remove(struct machine *m, enum path top);
+/* The file loses its data in a power cut. That is excused only for a version
+ * that is neither a saved base nor published. */
+void disk_lose_file(struct machine *m, enum path p);
 /* Removes every line that fails anywhere. */
 void user_mend(struct machine *m);
 void user_edit(struct machine *m);

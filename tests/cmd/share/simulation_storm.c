@@ -164,7 +164,8 @@ void storm(enum weather weather)
         } else if (dice < 15) {
             machine_connect(m, m->is_cut || pick(3) == 0);
         } else if (dice == 15) {
-            machine_power_off(m);
+            (sim.loses_unsynced_data ? machine_cut_power
+                                     : machine_power_off)(m);
             boot(m);
         } else if (dice < 22) {
             operate(m, &package);

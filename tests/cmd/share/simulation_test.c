@@ -307,6 +307,28 @@ static void tell_of_a_crash_after_a_commit(void)
     require_everywhere(AT_A, line, false);
 }
 
+/* The editor has not synced its files, but the share has seen them. */
+static void tell_of_a_power_cut(void)
+{
+    struct machine *m = pick_machine();
+    const uint16_t added = line_new(LINE_GOOD, 0),
+                   line = line_new(LINE_GOOD, 0);
+    user_write(m, AT_D_X, 0, added);
+    user_write(m, AT_A, 0, line);
+    simulate(SECOND_NS + pick_ms(30000));
+    machine_cut_power(m);
+    service_start(m);
+    settle_in_agreement();
+    require_everywhere(AT_D_X, added, true);
+    require_everywhere(AT_A, line, true);
+}
+
+static void tell_of_power_cuts_with_faults(void)
+{
+    sim.loses_unsynced_data = true;
+    tell_of_operations();
+}
+
 /* The daemon passes the correction, which says nothing about the typo. */
 static void tell_of_a_quick_correction(void)
 {
@@ -693,6 +715,16 @@ TEST(simulation, crash_in_a_trial)
 TEST(simulation, crash_after_a_commit)
 {
     run(tell_of_a_crash_after_a_commit, 5);
+}
+
+TEST(simulation, power_cut)
+{
+    run(tell_of_a_power_cut, 20);
+}
+
+TEST(simulation, power_cuts_with_faults)
+{
+    run(tell_of_power_cuts_with_faults, 50);
 }
 
 TEST(simulation, old_ledger)

@@ -1,5 +1,6 @@
 /* What users and packages do to the simulation's files. */
 
+#include "cmd/share/ledger_codec.h"
 #include "tests/cmd/share/simulation.h"
 
 static const struct entry directory = {.kind = ENTRY_DIRECTORY, .mode = 0755};
@@ -41,6 +42,7 @@ static void put(struct machine *m, enum path p, const struct entry *e)
     for (size_t i = 0; i < now->count; i++) {
         sim.lines[now->lines[i]].owners |= machine_bit(m);
     }
+    m->files.at[p].is_unsynced = true;
     m->is_edited = true;
     m->writers[p] |= WRITER_OTHER;
     machine_wake(m);
@@ -128,6 +130,26 @@ void user_mend(struct machine *m)
             put(m, p, &now);
         }
     }
+}
+
+void disk_lose_file(struct machine *m, enum path p)
+{
+    const struct node *n = &m->files.at[p];
+    const struct entry empty = file_of(&(struct text){0}, n->entry.mode);
+    struct ledger saved = {0};
+    if (ledger_decode(buf_bytes(&m->saved), &sim.arena, &saved)) {
+        const bool is_seen = n->stamp <= saved.newest_ns;
+        const bool counts =
+            entry_equal(&n->entry, &ledger_get(&saved, path_key(p))->base) ||
+            entry_equal(&n->entry, &sim.cluster.files.at[p].entry);
+        require(!is_seen || !counts,
+                "a power cut damages %s of machine %zu, which is shared",
+                path_key(p), m->index);
+    }
+    ledger_fini(&saved);
+    trace(m, "loses the data of %s", path_key(p));
+    put(m, p, &empty);
+    m->files.at[p].is_unsynced = false;
 }
 
 static enum path pick_file(void)

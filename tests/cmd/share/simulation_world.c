@@ -73,6 +73,7 @@ static void scan(struct machine *m)
             p->own.scanned = n->entry;
             p->own.writers = sim.keeps_own_writes ? m->writers[at] : 0;
             m->writers[at] = 0;
+            p->needs_sync |= p->changed_ns != n->stamp;
             p->changed_ns = n->stamp;
             p->is_open = n->is_open;
             p->hold = at == AT_B && m->has_held_file ? HOLD_LONG : HOLD_NONE;
@@ -91,6 +92,18 @@ static bool read_local(struct share_world *w)
         return false;
     }
     scan(machine_of(w));
+    return true;
+}
+
+/* It takes no step, because a crash just before it is like one before the scan.
+ */
+static bool sync_local(struct share_world *w)
+{
+    ledger_each(p, &w->ledger)
+    {
+        machine_of(w)->files.at[path_of(p->key)].is_unsynced &= !p->needs_sync;
+        p->needs_sync = false;
+    }
     return true;
 }
 
@@ -500,6 +513,7 @@ static void start_process(struct machine *m)
         .read_local = read_local,
         .read_shared = read_shared,
         .read_service = read_service,
+        .sync_local = sync_local,
         .save = save,
         .install = install,
         .commit = commit,
@@ -650,6 +664,18 @@ void machine_power_off(struct machine *m)
     machine_kill(m);
     while (m->journal_count > 0) {
         reverse(m, &m->journal[--m->journal_count]);
+    }
+}
+
+void machine_cut_power(struct machine *m)
+{
+    machine_power_off(m);
+    each_path(p)
+    {
+        const struct node *n = &m->files.at[p];
+        if (n->is_unsynced && n->entry.kind == ENTRY_FILE && p != AT_IGNORED) {
+            disk_lose_file(m, p);
+        }
     }
 }
 
