@@ -7,15 +7,14 @@
 #include "lib/base/must.h"
 #include "lib/base/text.h"
 
-#define GRACE_NS          (5 * SECOND_NS) /* for files that nobody has tried */
-#define FOLLOWER_GRACE_NS (1500 * MS_NS)
-#define DEAD_NS           (4 * BEAT_NS)    /* a silent claim is taken over */
-#define SETTLE_NS         SECOND_NS        /* a change on the mount has steps */
-#define YIELD_NS          (6 * SECOND_NS)  /* to the machine of a bad verdict */
-#define ALONE_NS          (12 * SECOND_NS) /* if nobody gives a verdict */
-#define RESTLESS_NS       (60 * SECOND_NS)
-#define STAGGER           20 /* times the jitter, for a restart without a turn */
-#define POLL_NS           (2 * SECOND_NS) /* for what raises no event */
+#define DEAD_NS     (4 * BEAT_NS)    /* a silent claim is taken over */
+#define SETTLE_NS   SECOND_NS        /* a change on the mount has steps */
+#define YIELD_NS    (6 * SECOND_NS)  /* to the machine of a bad verdict */
+#define ALONE_NS    (12 * SECOND_NS) /* if nobody gives a verdict */
+#define PATIENCE_NS (60 * SECOND_NS) /* for a pause in edits, or in restarts   \
+                                      */
+#define STAGGER 20 /* times the jitter, for a restart without a turn */
+#define POLL_NS (2 * SECOND_NS) /* for what raises no event */
 
 /* One call of rules_decide(). */
 struct deliberation {
@@ -530,52 +529,54 @@ static bool is_refused(const struct deliberation *d)
 
 static void choose_actions(struct deliberation *d)
 {
-    struct decision *plan = &d->made;
+    struct decision *made = &d->made;
     const struct ledger *l = d->ledger;
     const bool has_failed = outcome_is_bad(l->own_failure.outcome);
     const bool follows = (d->has_incoming || d->has_arrived) && may_follow(d);
     /* An outdated version may be a typo that another machine has corrected. */
     const bool must_follow =
-        d->has_outdated && !(plan->has_edits && is_refused(d));
+        d->has_outdated && !(made->has_edits && is_refused(d));
     const bool is_stale =
-        d->has_unloaded || l->needs_reload || plan->record.failed.count > 0;
+        d->has_unloaded || l->needs_reload || made->record.failed.count > 0;
     const bool may_load =
-        plan->has_edits ? !has_failed : !d->has_arrived || follows;
+        made->has_edits ? !has_failed : !d->has_arrived || follows;
     if (has_failed || outcome_is_bad(l->shared_failure.outcome)) {
         poll_later(d); /* for a start by hand */
     }
     if (must_follow && !follows) {
         return;
     }
-    plan->installs = d->has_incoming && follows;
-    plan->loads = plan->installs || (is_stale && may_load);
-    plan->publishes = plan->has_edits && (!has_failed || plan->installs) &&
-                      (plan->counts[PATH_EDITED] > 0 || plan->installs) &&
-                      !plan->may_be_standby &&
-                      has_come(d, d->memory->publish_ns);
+    const bool installs = d->has_incoming && follows;
+    made->plan.loads = installs               ? LOADS_INCOMING
+                       : is_stale && may_load ? LOADS_LOCAL
+                                              : LOADS_NOTHING;
+    made->plan.publishes = made->has_edits && (!has_failed || installs) &&
+                           (made->counts[PATH_EDITED] > 0 || installs) &&
+                           !made->may_be_standby &&
+                           has_come(d, d->memory->publish_ns);
 }
 
 /* Files with a good verdict still go to one machine at a time, until one has
  * confirmed it: they may suit only the machine where they were written. */
 static void choose_trial(struct deliberation *d)
 {
-    struct decision *plan = &d->made;
+    const struct decision *made = &d->made;
+    struct round_plan *plan = &d->made.plan;
     const struct facts *f = d->facts;
     const struct memory *m = d->memory;
-    const bool takes_shared = plan->installs || d->has_arrived;
-    const bool is_first = (plan->has_edits && d->has_unloaded) ||
-                          plan->counts[PATH_MERGED] > 0 ||
-                          (takes_shared && plan->judged != FILES_GOOD);
+    const bool takes_shared = plan->loads == LOADS_INCOMING || d->has_arrived;
+    const bool is_first = (made->has_edits && d->has_unloaded) ||
+                          made->counts[PATH_MERGED] > 0 ||
+                          (takes_shared && made->judged != FILES_GOOD);
     const bool is_second = takes_shared && !f->verdict.is_confirmed;
-    plan->claims = may_claim(d) &&
-                   (plan->publishes ||
-                    (f->service == SERVICE_RUNNING && (is_first || is_second)));
-    plan->is_restless =
-        m->editing_ns != 0 && f->now_ns - m->editing_ns >= RESTLESS_NS;
-    plan->grace_ns = is_first ? GRACE_NS : FOLLOWER_GRACE_NS;
-    if (plan->is_restless) {
-        plan->grace_ns = 0;
-    }
+    const bool is_trial = plan->publishes || (f->service == SERVICE_RUNNING &&
+                                              (is_first || is_second));
+    const bool edits_never_pause =
+        m->editing_ns != 0 && f->now_ns - m->editing_ns >= PATIENCE_NS;
+    plan->claims = is_trial && may_claim(d) ? CLAIMS_TRIAL : CLAIMS_NOTHING;
+    plan->watches = edits_never_pause ? WATCHES_NOT
+                    : is_first        ? WATCHES_FULLY
+                                      : WATCHES_BRIEFLY;
 }
 
 /* --- restarts --- */
@@ -590,7 +591,8 @@ static bool changes_environment(const struct deliberation *d)
             p->state == PATH_INCOMING || p->state == PATH_MERGED;
         const bool is_unloaded =
             p->state != PATH_BUSY && !entry_equal(&p->local, &p->loaded);
-        if (is_unloaded || (is_incoming && d->made.installs)) {
+        if (is_unloaded ||
+            (is_incoming && d->made.plan.loads == LOADS_INCOMING)) {
             scoped_buf path = {0};
             ledger_put_path(d->ledger, p->key, false, &path);
             does |= fnmatch("/etc/@(default|sysconfig)/*", buf_text(&path),
@@ -609,57 +611,68 @@ static bool awaits_quiet(struct deliberation *d)
     const bool is_quiet = !is_held(d, &d->facts->turn, &m->turn) &&
                           has_come(d, m->turn.at_ns + stagger_ns) &&
                           has_come(d, m->queued_ns + stagger_ns);
-    return !is_quiet && !has_come(d, m->queued_ns + RESTLESS_NS + stagger_ns);
+    return !is_quiet && !has_come(d, m->queued_ns + PATIENCE_NS + stagger_ns);
+}
+
+static void choose_restart(struct deliberation *d)
+{
+    struct round_plan *plan = &d->made.plan;
+    if (changes_environment(d)) {
+        plan->restarts = RESTARTS_FOR_ENVIRONMENT;
+    } else if (plan->loads == LOADS_INCOMING && d->ledger->needs_restart) {
+        plan->restarts = RESTARTS_AFTER_JOIN;
+    }
 }
 
 /* The service may have a quorum of its own, so running daemons are restarted in
  * turn. A trial's claim serves as a turn. */
 static bool awaits_turn(struct deliberation *d)
 {
-    struct decision *plan = &d->made;
+    struct round_plan *plan = &d->made.plan;
     const struct facts *f = d->facts;
-    plan->changes_environment = changes_environment(d);
-    plan->restarts = plan->changes_environment ||
-                     (plan->installs && d->ledger->needs_restart);
-    if (plan->claims) {
+    if (plan->claims == CLAIMS_TRIAL) {
         return is_claimed_elsewhere(d);
     }
-    const bool interrupts = plan->loads && f->service == SERVICE_RUNNING &&
-                            (plan->restarts || f->restarts);
+    const bool interrupts = plan->loads != LOADS_NOTHING &&
+                            f->service == SERVICE_RUNNING &&
+                            (plan->restarts != RESTARTS_NOT || f->restarts);
     if (!interrupts || f->right == CLAIM_UNSUPPORTED) {
         return false;
     }
-    plan->takes_turn = may_claim(d);
     track_since(&d->memory->queued_ns, true, f->now_ns);
-    return plan->takes_turn ? is_held(d, &f->turn, &d->memory->turn)
-                            : awaits_quiet(d);
+    if (!may_claim(d)) {
+        return awaits_quiet(d);
+    }
+    plan->claims = CLAIMS_TURN;
+    return is_held(d, &f->turn, &d->memory->turn);
 }
 
 /* --- deciding --- */
 
 static enum share_state plan_round(struct deliberation *d)
 {
-    struct decision *plan = &d->made;
+    struct decision *made = &d->made;
     const bool is_writing = count_paths(d);
     d->stamp = ledger_stamp(d->ledger);
     if (!is_writing) {
         expire_failures(d);
     }
-    paths_record(d->ledger, &plan->record);
+    paths_record(d->ledger, &made->record);
     if (is_writing) {
         return SHARE_WRITING;
     }
     d->ledger->needs_restart &= d->has_incoming;
-    plan->is_known_bad = is_known_bad(d);
-    if (plan->is_known_bad) {
-        if (plan->record.failed.count > 0) {
+    made->is_known_bad = is_known_bad(d);
+    if (made->is_known_bad) {
+        if (made->record.failed.count > 0) {
             poll_later(d); /* for a start by hand */
         }
         return SHARE_BLOCKED;
     }
     choose_actions(d);
-    if (plan->loads || plan->publishes) {
+    if (made->plan.loads != LOADS_NOTHING || made->plan.publishes) {
         choose_trial(d);
+        choose_restart(d);
         return awaits_turn(d) ? SHARE_WAITING : SHARE_DUE;
     }
     const bool awaits_load =
@@ -667,9 +680,9 @@ static enum share_state plan_round(struct deliberation *d)
     if ((d->has_incoming || awaits_load) && !is_refused(d)) {
         return SHARE_WAITING;
     }
-    const bool differs = d->has_incoming || d->has_arrived || plan->has_edits ||
-                         plan->counts[PATH_CONFLICT] > 0 ||
-                         plan->counts[PATH_BUSY] > 0;
+    const bool differs = d->has_incoming || d->has_arrived || made->has_edits ||
+                         made->counts[PATH_CONFLICT] > 0 ||
+                         made->counts[PATH_BUSY] > 0;
     return differs ? SHARE_BLOCKED : SHARE_IDLE;
 }
 

@@ -96,6 +96,35 @@ enum share_state {
 
 enum shared_files { FILES_UNTRIED, FILES_GOOD, FILES_BAD };
 
+/* What a round does. A zeroed plan does nothing. */
+struct round_plan {
+    /* Which claim it holds meanwhile. */
+    enum {
+        CLAIMS_NOTHING,
+        CLAIMS_TRIAL, /* the right to give the next verdict */
+        CLAIMS_TURN   /* its lane, for a restart; it gives no verdict */
+    } claims;
+    /* Which files the service gets. */
+    enum {
+        LOADS_NOTHING,
+        LOADS_LOCAL,   /* those that are on the disk */
+        LOADS_INCOMING /* the received and merged ones, once installed */
+    } loads;
+    /* Why a reload would not suffice for these files. */
+    enum {
+        RESTARTS_NOT,
+        RESTARTS_AFTER_JOIN, /* the daemon has files from before the share */
+        RESTARTS_FOR_ENVIRONMENT /* a file in /etc/default has changed */
+    } restarts;
+    /* How long the service must then survive. */
+    enum {
+        WATCHES_NOT,     /* the edits never pause, so a trial cannot wait */
+        WATCHES_BRIEFLY, /* another machine has tried these files */
+        WATCHES_FULLY    /* this machine is the canary */
+    } watches;
+    bool publishes; /* the edits, if they pass */
+};
+
 struct decision {
     enum share_state state;
     int64_t retry_ns; /* when to decide again at the latest, or 0 */
@@ -109,14 +138,7 @@ struct decision {
     bool is_known_bad;   /* those edits have failed on another machine */
     bool may_be_standby; /* so the machine writes nothing */
     struct machine_record record; /* what this machine has to tell */
-
-    /* The plan, if the state is SHARE_DUE. */
-    bool claims, installs, loads, publishes;
-    bool takes_turn; /* it claims its lane, and gives no verdict */
-    bool restarts;   /* a reload would not suffice for these files */
-    bool changes_environment;
-    int64_t grace_ns; /* how long the service must survive */
-    bool is_restless; /* the edits never pause, so a trial cannot wait */
+    struct round_plan plan;       /* if the state is SHARE_DUE */
 };
 
 /* Updates the bases and the states of the paths, and decides. */
