@@ -184,6 +184,11 @@ static enum phase phase_claim(struct round *r)
 
 /* --- installing and loading --- */
 
+static bool is_received(const struct share_path *p)
+{
+    return p->state == PATH_INCOMING || p->state == PATH_MERGED;
+}
+
 static const struct entry *wanted_version(const struct share_path *p)
 {
     return p->state == PATH_MERGED ? &p->merged : &p->shared;
@@ -195,7 +200,7 @@ static bool install(struct round *r)
     size_t skipped = 0;
     ledger_each(p, r->ledger)
     {
-        if (p->state == PATH_INCOMING || p->state == PATH_MERGED) {
+        if (is_received(p)) {
             steps_add(&r->installed, p, path_on_disk(p),
                       own_writes_added(p, wanted_version(p)));
         }
@@ -354,6 +359,51 @@ static enum phase phase_commit(struct round *r)
     return PHASE_RELEASE; /* the next round tries the newer files */
 }
 
+/* A take-back leaves a file alone that has changed since its installation. If
+ * only the daemon has changed it, the earlier version is installed instead,
+ * with the daemon's changes. `tried` has the earlier versions. */
+static bool take_back_rewritten_files(struct round *r)
+{
+    struct share_world *w = r->world;
+    struct steps steps = {0};
+    ledger_each(p, r->ledger)
+    {
+        const bool is_rewritten =
+            is_received(p) && entry_equal(&p->local, wanted_version(p)) &&
+            !entry_equal(&p->local, &p->tried) && pair_differs(&p->own.last) &&
+            !p->own.is_unclear;
+        if (is_rewritten && own_writes_plan(p, &w->facts, &p->tried)) {
+            steps_add(&steps, p, path_on_disk(p),
+                      own_writes_added(p, &p->tried));
+        }
+    }
+    steps_sort(&steps);
+    const bool is_done =
+        steps.count == 0 ||
+        (w->save(w) && w->install(w, &steps) && w->commit(w) && scan_local(w));
+    free(steps.all);
+    return is_done;
+}
+
+/* Leaves the earlier versions in `tried`. The daemon may write when it starts.
+ */
+static bool take_back(struct round *r)
+{
+    struct share_world *w = r->world;
+    if (!w->take_back(w)) {
+        return false;
+    }
+    if (!installs(r)) {
+        return true;
+    }
+    ledger_each(p, r->ledger)
+    {
+        p->tried = p->local;
+    }
+    return !w->facts.keeps_own_writes || !scan_local(w) ||
+           take_back_rewritten_files(r);
+}
+
 /* After a take-back, gives the service its earlier files again, and returns how
  * they fare. Edits get their own trial within the same claim, because another
  * machine may have the same ones. */
@@ -362,13 +412,6 @@ static enum outcome load_earlier_files(struct round *r)
     struct share_world *w = r->world;
     struct load_request request = {.restarts = r->plan->restarts ==
                                                RESTARTS_FOR_ENVIRONMENT};
-    ledger_each(p, r->ledger)
-    {
-        p->tried = p->local;
-    }
-    if (w->facts.keeps_own_writes) { /* the daemon may write when it starts */
-        (void)scan_local(w);
-    }
     if (!w->check(w)) {
         return OUTCOME_CHECK_FAILED;
     }
@@ -398,7 +441,7 @@ static enum phase phase_take_back(struct round *r)
     struct ledger *l = r->ledger;
     const struct decision *d = r->decision;
     w->memory.editing_ns = 0;
-    if (!w->take_back(w)) {
+    if (!take_back(r)) {
         return PHASE_ABORT;
     }
     const enum outcome own = installs(r) ? load_earlier_files(r) : r->outcome;

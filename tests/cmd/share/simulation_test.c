@@ -596,6 +596,27 @@ static void tell_of_own_writes(void)
     }
 }
 
+/* The displaced file cannot simply return then. */
+static void tell_of_a_daemons_write_before_a_take_back(void)
+{
+    const uint16_t typo = line_new(LINE_TYPO, 0);
+    sim.keeps_own_writes = true;
+    user_write(NULL, AT_A, 0, typo);
+    struct machine *m = await_installation();
+    const struct entry *file = &m->files.at[AT_A].entry;
+    while (!text_has(text_of(file), typo) && sim.failure[0] == '\0') {
+        simulate(MS_NS / 2);
+    }
+    daemon_write(m, AT_A);
+    const size_t own = sim.lines_count;
+    settle();
+    require(sim.lines[own].kind == LINE_OWN && text_has(text_of(file), own),
+            "the daemon's line is lost");
+    require(m->service == SERVICE_RUNNING, "the daemon stays down");
+    user_mend(NULL);
+    settle_in_agreement();
+}
+
 static void tell_of_own_writes_with_faults(void)
 {
     sim.keeps_own_writes = true;
@@ -800,6 +821,11 @@ TEST(simulation, restarts_on_a_standby)
 TEST(simulation, own_writes)
 {
     run(tell_of_own_writes, 20);
+}
+
+TEST(simulation, own_writes_before_a_take_back)
+{
+    run(tell_of_a_daemons_write_before_a_take_back, 20);
 }
 
 TEST(simulation, own_writes_with_faults)
