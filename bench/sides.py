@@ -17,7 +17,8 @@ ROOT = os.path.dirname(HERE)
 sys.path.insert(0, os.path.join(ROOT, "tests"))
 sys.dont_write_bytecode = True
 
-from harness import cluster, rig  # noqa: E402
+from harness import cluster, rig  # noqa: E402, F401
+from harness.ports import free_ports  # noqa: E402
 
 
 def positive(text: str) -> int:
@@ -107,7 +108,7 @@ class Api:
 
     def __init__(self, kind, options, base, size, wrap=None, arguments=(), binary=None):
         self.name, self.options, self.binary = kind, options, binary
-        self.clients, self.peers = cluster.free_ports(size), cluster.free_ports(size)
+        self.clients, self.peers = free_ports(size), free_ports(size)
         self.processes, self.logs, self.mounts = [], [], []
         self.login, self.remote_pids = [], []
         self.tls, flags, scheme = [], list(arguments), "http"

@@ -3,36 +3,20 @@
 """Three servers on loopback, as an operator starts them: the flags of a cluster,
 and that each one's mount shows what was written through another's."""
 
-import os
-
 from harness import rig, tap
-from harness.ports import free_ports
+from harness.cluster import Cluster
 from harness.tap import expect, expect_equal, test
 
 
-class Cluster:
-    def __init__(self, base, count=3):
-        urls = ["http://127.0.0.1:%d" % port for port in free_ports(count)]
-        members = ",".join("n%d=%s" % (i, url) for i, url in enumerate(urls))
-        self.nodes = []
-        for i, url in enumerate(urls):
-            own = os.path.join(base, "n%d" % i)
-            os.makedirs(own)
-            self.nodes.append(rig.Node(base=own, mounts=("m",), mount_options=rig.PATIENT, arguments=[
-                "--name=n%d" % i, "--initial-cluster", members, "--listen-peer-urls", url,
-                "--initial-advertise-peer-urls", url, "--initial-cluster-token", os.path.basename(base)]))
+def three(base):
+    return Cluster(base, options=dict.fromkeys((1, 2, 3), rig.PATIENT))
 
-    def start(self):
-        for node in self.nodes:
-            node.spawn()
-        for node in self.nodes:
-            node.wait_ready()
 
-    def stop(self):
-        for node in self.nodes:
-            if node.alive():
-                expect_equal(node.stop(), 0, "exit status of " + node.base)
-                expect_equal(rig.mounts_at(node.mounts[0]), [], "mounts left by " + node.base)
+def stop(cluster):
+    for node in cluster.members:
+        if node.alive():
+            expect_equal(node.stop(), 0, "exit status of " + node.base)
+            expect_equal(rig.mounts_at(node.mounts[0]), [], "mounts left by " + node.base)
 
 
 def put(path, text):
@@ -50,22 +34,22 @@ def get(path):
 
 @test(limit=90)
 def three_members_show_one_tree(base):
-    cluster = Cluster(base)
+    cluster = three(base)
     cluster.start()
-    roots = [node.mounts[0] for node in cluster.nodes]
+    roots = [node.mounts[0] for node in cluster.members]
     for i, root in enumerate(roots):
         put("%s/from-%d" % (root, i), "text %d" % i)
         for other in roots:
             # A linearizable read: what was acknowledged is there at once.
             expect_equal(get("%s/from-%d" % (other, i)), "text %d" % i, "from %d at %s" % (i, other))
-    cluster.stop()
+    stop(cluster)
 
 
 @test(limit=120)
 def two_of_three_go_on_and_the_third_catches_up(base):
-    cluster = Cluster(base)
+    cluster = three(base)
     cluster.start()
-    first, second, third = cluster.nodes
+    first, second, third = cluster.members
     put(first.mounts[0] + "/before", "a")
     third.kill()
 
@@ -80,14 +64,14 @@ def two_of_three_go_on_and_the_third_catches_up(base):
     third.start(limit=40)
     expect_equal(get(third.mounts[0] + "/before"), "a")
     expect_equal(get(third.mounts[0] + "/during"), "b")
-    cluster.stop()
+    stop(cluster)
 
 
 @test(limit=90)
 def one_of_three_is_not_ready_and_can_be_stopped(base):
     """Without a quorum there is nothing to serve: it waits, and ends when told."""
-    cluster = Cluster(base)
-    alone = cluster.nodes[0]
+    cluster = three(base)
+    alone = cluster.members[0]
     alone.spawn()
     tap.wait_until(lambda: "waiting for a leader" in alone.output(), 10, "the start")
     tap.settle(3)

@@ -16,13 +16,14 @@ import urllib.error
 import urllib.request
 
 from harness import rig, tap, waits
+from harness.member import Member
 from harness.ports import free_ports
 from harness.tap import expect, expect_equal, test
 
 
 def started(base, name="one", **how):
     os.makedirs(os.path.join(base, name), exist_ok=True)
-    node = rig.Node(base=os.path.join(base, name), **how)
+    node = Member(base=os.path.join(base, name), **how)
     node.start()
     return node
 
@@ -171,7 +172,7 @@ def a_stop_does_not_wait_for_open_files(base):
 def a_second_process_on_the_same_data_is_refused(base):
     first = started(base)
     put(first.mounts[0] + "/f", "first")
-    second = rig.Node(base=base + "/two", data=first.data, mounts=("m",))
+    second = Member(base=base + "/two", data=first.data, mounts=("m",))
     second.spawn()
     expect_equal(ends(second), 1, "exit status")
     text = second.output()
@@ -187,7 +188,7 @@ def a_second_process_on_the_same_data_is_refused(base):
 def a_mount_point_in_use_is_refused(base):
     first = started(base, mounts=("m",))
     put(first.mounts[0] + "/f", "first")
-    second = rig.Node(base=base + "/two", mounts=("n",))
+    second = Member(base=base + "/two", mounts=("n",))
     second.mounts.append(first.mounts[0])
     second.spawn()
     expect_equal(ends(second), 1, "exit status")
@@ -442,7 +443,7 @@ def a_request_that_takes_long_is_logged(base):
     """Here because half of the members are missing."""
     rig.need_program("etcdctl")
     client, peer, other = ("http://127.0.0.1:%d" % port for port in free_ports(3))
-    node = rig.Node(base=base, mounts=(), arguments=[
+    node = Member(base=base, mounts=(), arguments=[
         "--name=a", "--initial-cluster=a=%s,b=%s" % (peer, other), "--listen-peer-urls=" + peer,
         "--initial-advertise-peer-urls=" + peer, "--listen-client-urls=" + client])
     node.spawn()

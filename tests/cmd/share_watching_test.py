@@ -8,6 +8,7 @@ import re
 
 from harness import cached, release, remote, rig, tap
 from harness.calls import put, read, read_or_none, revision
+from harness.member import Member, standalone
 from harness.shares import Share
 from harness.tap import expect, expect_equal, test
 
@@ -17,7 +18,7 @@ TRACE = "/traces/share"  # beside the shared directory, each line would be an ev
 @contextlib.contextmanager
 def mounted(base, program=None):
     rig.need_root("a share")
-    with contextlib.closing(rig.Node(base=base, mounts=("a",))) as node:
+    with contextlib.closing(Member(base=base, mounts=("a",))) as node:
         node.binary = program
         node.start()
         yield node.mounts[0]
@@ -89,7 +90,7 @@ def an_idle_share_does_nothing_and_its_restart_reads_no_shared_file(base):
 @test(limit=120)
 def a_share_on_a_remote_mount_sees_its_own_first_copy(base):
     """That mount's log can lag behind its revision, as it does in every fourth run here."""
-    with contextlib.closing(remote.Server(base=base)) as server:
+    with contextlib.closing(standalone(base=base)) as server:
         server.start()
         with contextlib.closing(remote.Remote(base, server.endpoint, "remote", rig.PATIENT)) as mount:
             mount.start()

@@ -6,7 +6,6 @@ import signal
 import floods
 import layout
 from harness import calls, cluster, remote, rig, tap
-from harness.ports import free_ports
 from messages import Message
 from rpc import Client
 
@@ -19,22 +18,17 @@ LEASE, LEASE_TTL = 0x5ec, 36000  # of layout.LEASED
 
 class Deployment:
     def __init__(self, base, size):
-        ports = free_ports(2 * size)
-        self.endpoints = ["127.0.0.1:%d" % port for port in ports[size:]]
-        self.peer_urls = [b"http://127.0.0.1:%d" % port for port in ports[:size]]
-        self.members = [cluster.Member(base, n, ports[:size], mount_options=OPTIONS, arguments=[
-            *rig.client_flags("http://" + endpoint), "--bcrypt-cost", "4", "--auth-token-ttl", "36000"])
-            for n, endpoint in enumerate(self.endpoints, 1)]
+        self.members = cluster.members_of(base, size, ["--bcrypt-cost", "4", "--auth-token-ttl", "36000"], ["m"],
+                                          mount_options=OPTIONS)
+        self.endpoints = [member.endpoint for member in self.members]
+        self.peer_urls = [member.peer_url.encode() for member in self.members]
         self.remote = remote.Remote(base, self.endpoints[-1], "remote", OPTIONS, ["--user", "root:root"])
         self.processes = [*self.members, self.remote]
         self.mounts = [os.fsencode(process.root) for process in self.processes]
         self.roots = []  # a client of each member, logged in as root
 
     def start(self):
-        for member in self.members:
-            member.spawn()
-        for member in self.members:
-            member.wait_ready(30)
+        cluster.start_together(self.members)
         self.roots = [Client(endpoint) for endpoint in self.endpoints]
         self.root = self.roots[0]
         self._add_users()

@@ -5,7 +5,8 @@ import ctypes
 import os
 import subprocess
 
-from harness import calls, remote, rig, tap
+from harness import calls, rig, tap
+from harness.member import standalone
 from harness.tap import expect
 from messages import Message
 
@@ -23,11 +24,7 @@ def member(base, memory=1024 * MIB, wrap=()):
     os.chmod(base, 0o755)
     subprocess.run(["sh", "-ec", "mount --make-rprivate /; mount -t tmpfs none /sys/fs/cgroup; cd /sys/fs/cgroup; mkdir memory;"
                     "echo %d | tee memory.max >memory/memory.limit_in_bytes" % memory], check=True)
-    with contextlib.closing(remote.Server(base=base, arguments=["--mount-options", "timeout=600s"])) as server:
-        server.root, server.wrap = base + "/m", list(wrap)
-        server.mounts = [server.root]
-        os.mkdir(server.root)
-        server.start()
+    with standalone(base, mounts=["m"], mount_options="timeout=600s", wrap=wrap) as server:
         yield server
 
 

@@ -11,6 +11,7 @@ import re
 from harness import calls, inotify, remote, rig, tap
 from harness.csi import node
 from harness.handover import hand_over
+from harness.member import standalone
 from harness.tap import expect, expect_equal, test
 from memory_limit import MIB, expect_peak_below, member
 from messages import Message
@@ -126,7 +127,7 @@ def a_user_with_a_quota_cannot_fill_the_store_with_leases(base):
     def grant(client, **more):
         return client.send(Request("Lease/LeaseGrant", Message("LeaseGrantRequest", **{"TTL": 100000, **more})))
 
-    with contextlib.closing(remote.Server(base=base, arguments=["--quota-backend-bytes=%d" % MIB, "--bcrypt-cost=4"])) as server:
+    with contextlib.closing(standalone(base=base, arguments=["--quota-backend-bytes=%d" % MIB, "--bcrypt-cost=4"])) as server:
         server.start()
         for command in ("quota set /a/ 10KiB", "user add root:root", "user grant-role root root", "user add a:a", "role add a",
                         "role grant-permission --prefix a readwrite /a/", "user grant-role a a", "auth enable"):

@@ -11,8 +11,9 @@ import signal
 import socket
 import subprocess
 
-from harness import calls, remote, rig, tap
+from harness import calls, rig, tap
 from harness.handover import hand_over
+from harness.member import standalone
 from harness.tap import expect, expect_equal, test
 from memory_limit import MIB, expect_peak_below, get, member, responds
 from messages import Message
@@ -167,7 +168,7 @@ def a_member_writes_no_core_dump(base):
         raise tap.Skip("core dumps are not written to the working directory")
     for wanted in "01":
         os.mkdir(base + "/" + wanted)
-        with contextlib.closing(remote.Server(base=base + "/" + wanted)) as server:
+        with contextlib.closing(standalone(base=base + "/" + wanted)) as server:
             server.wrap = ["env", "-C", server.base, "KEELFS_CORE_DUMPS=" + wanted, "prlimit", "--core=65536:"]
             server.start()
             rig.crash(server.pid, signal.SIGABRT)

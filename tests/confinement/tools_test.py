@@ -8,6 +8,7 @@ import stat
 import subprocess
 
 from harness import calls, remote, rig, tap
+from harness.member import standalone
 from harness.shares import Share
 from harness.tap import expect, expect_equal, test
 
@@ -21,16 +22,15 @@ def shell(script, where, **who):
     return done.stdout + done.stderr
 
 
-class Site:
+class ConfinedMachine:
     """A member with its mount, and the mount of a machine that is confined to /a/. `pki` is a local directory of root."""
 
     def __init__(self, base, stack):
         self.base, self.stack, self.root, self.pki = base, stack, base + "/own", base + "/pki"
-        self.server = remote.Server(base=base, arguments=["--bcrypt-cost", "4"])
-        self.server.mounts = [self.root]
+        self.server = standalone(base=base, arguments=["--bcrypt-cost", "4"], mounts=[self.root])
         self.environment = {**os.environ, "KEELFS_ROOT": base + "/machine", "ETCDCTL_ENDPOINTS": self.server.endpoint}
         self.environment.pop("SUDO_UID", None)
-        shell("mkdir own machine; mkdir -m 700 pki; echo SECRET key >pki/ca.key", base)
+        shell("mkdir machine; mkdir -m 700 pki; echo SECRET key >pki/ca.key", base)
         stack.callback(self.server.close)
         self.server.start()
         shell("mkdir a b; echo SECRET >b/conf", self.root)
@@ -70,7 +70,7 @@ def site_at(base):
     rig.need_root("acting as another user")
     os.chmod(base, 0o755)
     with contextlib.ExitStack() as stack:
-        yield Site(base, stack)
+        yield ConfinedMachine(base, stack)
 
 
 @test(limit=180)

@@ -125,7 +125,8 @@ def main():
         options.mount_options = ",".join(filter(None, ("publish_idle=0", options.mount_options)))
     tap.start_clock()
     subject = subjects.Directory(options.local) if options.self_check else \
-        subjects.Cluster(options.delay_ms, options.read_leases, options.mount_options, options.kernel_cache, options.plain_keys)
+        subjects.KeelfsMounts(options.delay_ms, options.read_leases, options.mount_options, options.kernel_cache,
+                              options.plain_keys)
 
     def say(text):
         print("\n".join(row if not options.tap or row[:1] == "#" else "# " + row for row in text.split("\n")), flush=True)

@@ -11,7 +11,7 @@ import subprocess
 import sys
 import time
 
-from harness import cached, ports, remote, rig, tap
+from harness import cached, cluster, ports, remote, rig, tap
 from operations import Side
 from sequence import MOUNTS
 
@@ -69,7 +69,7 @@ def encoded(value):
     return base64.b64encode(value).decode()
 
 
-class Cluster:
+class KeelfsMounts:
     """Three members and a `keelfs mount`. The follower and `keelfs mount` are behind the proxy if there is a delay."""
 
     def __init__(self, delay_ms, read_leases, mount_options, kernel_cache=False, plain_keys=False):
@@ -101,18 +101,13 @@ class Cluster:
                 stdout=subprocess.PIPE, preexec_fn=rig.die_with_parent)
             tap.expect(self.proxy.stdout.readline(), "the proxy did not start")
         url = "http://127.0.0.1:{}".format
-        names = ("leader", "follower", "third")
-        for i, name in enumerate(names):
-            os.mkdir(f"{self.base}/{name}")
-            self.processes.append(rig.Node(
-                f"{self.base}/{name}", mounts=("m",) if name in MOUNTS else (), arguments=[
-                    "--name", name, "--loop-spin", "0", *more, *(("--mount-options", self.options) if name in MOUNTS else ()),
-                    "--listen-client-urls", url(clients[i]), "--advertise-client-urls", url(clients[i]),
-                    "--listen-peer-urls", url(peers[i]), "--initial-advertise-peer-urls", url(advertised[i]), *MEMBER_TIMES,
-                    "--initial-cluster", ",".join(f"{n}={url(p)}" for n, p in zip(names, advertised))]))
-            self.processes[-1].spawn()
-        for member in self.processes:
-            member.wait_ready(60)
+        for name, client, peer in zip(("leader", "follower", "third"), clients, advertised):
+            has_mount = name in MOUNTS
+            member = cluster.member(self.base, name, ["m"] if has_mount else [], ["--loop-spin", "0", *more, *MEMBER_TIMES],
+                                    mount_options=self.options if has_mount else None, peer_url=url(peer))
+            self.processes.append(member.serve_clients(url(client)))
+        self.processes[1].set_flag("--listen-peer-urls", url(peers[1]))
+        cluster.start_together(cluster.introduce(self.processes), 60)
         self.roots = {name: f"{self.base}/{name}/m" for name in MOUNTS}
         self.endpoints = ",".join(map(url, clients))
         tap.wait_until(self._leads, 60, "the move of the leader", pause=0.1)

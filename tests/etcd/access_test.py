@@ -5,6 +5,8 @@ published advisories.
 
 KEELFS=build/cmd/keelfs tests/etcd/access_test.py [NAME...]"""
 
+from __future__ import annotations
+
 import base64
 import hashlib
 import os
@@ -472,7 +474,7 @@ def cve_2020_15113_an_open_data_directory_is_told(at: list[str]) -> None:
 @tap.test(limit=60)
 def ghsa_6vch_a_handshake_ends_by_itself(at: list[str]) -> None:
     base = servers.rig.directory()
-    with tls.Server(base, pair=tls.authority(base).pair("server")) as s:
+    with tls.TlsMember(base, pair=tls.authority(base).pair("server")) as s:
         with socket.create_connection(("127.0.0.1", s.port), 5 * tap.SLOW) as c:
             c.sendall(b"\x16\x03\x01\x02\x00\x01")  # the beginning of a ClientHello
             c.settimeout(30 * tap.SLOW)

@@ -11,7 +11,7 @@ import struct
 import time
 
 from harness import gateway, h2, rig, tap
-from harness.stopping import GRACE, PATIENCE, Member
+from harness.stopping import GRACE, PATIENCE, StoppingMember
 from harness.tap import expect, test
 
 JSON_PUT = b'POST /v3/kv/put HTTP/1.1\r\nHost: localhost\r\nContent-Length: 14\r\n\r\n{"key":"aw=="}'
@@ -21,7 +21,7 @@ def in_each_stop(base, succeeds, signals=(signal.SIGTERM, signal.SIGUSR2), tls=(
     """An attempt is repeated only if this machine was too slow for the member's time limits."""
     for has_tls, how in itertools.product(tls, signals):
         for attempt in range(5):
-            with contextlib.closing(Member("%s/%d-%d-%d" % (base, has_tls, how, attempt), has_tls, how)) as member:
+            with contextlib.closing(StoppingMember("%s/%d-%d-%d" % (base, has_tls, how, attempt), has_tls, how)) as member:
                 member.start()
                 with contextlib.suppress(h2.Closed, OSError):
                     if succeeds(member):
@@ -110,7 +110,7 @@ def the_reader_of_a_large_list_may_pause(base):
 @test(limit=120)
 def responses_that_are_not_read_delay_a_stop_only_briefly(base):
     def stop_time(directory):
-        with contextlib.closing(Member(directory, False, signal.SIGTERM)) as member:
+        with contextlib.closing(StoppingMember(directory, False, signal.SIGTERM)) as member:
             member.start()
             for n in range(3):
                 gateway.put(member, "v%d" % n, bytes(300000))
@@ -148,7 +148,7 @@ def a_busy_http1_client_may_send_another_request(base):
 def an_unused_http1_connection_does_not_keep_the_port_closed(base):
     """Prometheus, browsers and proxies always have one."""
     def stop_time(directory):
-        with contextlib.closing(Member(directory, False, signal.SIGTERM)) as member:
+        with contextlib.closing(StoppingMember(directory, False, signal.SIGTERM)) as member:
             member.start()
             link = after_a_json_put(member)
             time.sleep(2 * GRACE)
@@ -162,7 +162,7 @@ def an_unused_http1_connection_does_not_keep_the_port_closed(base):
 
 @test(limit=120)
 def an_idle_client_learns_which_requests_it_may_repeat(base):
-    with contextlib.closing(Member(base + "/m", False, signal.SIGTERM)) as member:
+    with contextlib.closing(StoppingMember(base + "/m", False, signal.SIGTERM)) as member:
         member.start()
         link = member.connect()
         member.signal()

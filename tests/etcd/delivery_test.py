@@ -10,8 +10,8 @@ import random
 import struct
 
 from google.protobuf import json_format
-
-from harness import gateway, h2, remote, rig, tap
+from harness import gateway, h2, rig, tap
+from harness.member import standalone
 from harness.tap import expect, expect_equal, test
 from schema import pb
 
@@ -23,8 +23,7 @@ KEYS = {"key": b"w/", "range_end": b"w0"}
 @contextlib.contextmanager
 def member(base):
     flags = ["--experimental-watch-progress-notify-interval=100ms", "--max-request-bytes=500000"]
-    with contextlib.closing(remote.Server(base=base, arguments=flags)) as server:
-        server.url = "http://" + server.endpoint
+    with contextlib.closing(standalone(base=base, arguments=flags)) as server:
         server.start()
         yield server
 

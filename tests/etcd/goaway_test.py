@@ -13,8 +13,9 @@ import socket
 import struct
 import time
 
-from harness import gateway, h2, handover, remote, rig, tap
-from harness.stopping import GRACE, PATIENCE, Member
+from harness import cluster, gateway, h2, handover, rig, tap
+from harness.member import Member
+from harness.stopping import GRACE, PATIENCE, StoppingMember
 from harness.tap import expect, test
 
 WINDOW = 1 << 30
@@ -121,7 +122,7 @@ def a_put_that_a_goaway_refuses_has_no_effect(base):
     refused = []
     for number, has_tls, how in rounds:
         name = "%d-%s-%s" % (number, "tls" if has_tls else "plain", how.name)
-        with contextlib.closing(Member(base + "/" + name, has_tls, how)) as member:
+        with contextlib.closing(StoppingMember(base + "/" + name, has_tls, how)) as member:
             refused.append(run(member, random.Random("%d-%s" % (tap.SEED, name))))
     tap.note("puts that were refused behind full sockets: %s" % refused)
     tap.expect_rate(any(refused), "no put came after a last GOAWAY")
@@ -130,13 +131,9 @@ def a_put_that_a_goaway_refuses_has_no_effect(base):
 @contextlib.contextmanager
 def one_of_two_members(base, has_tls):
     os.mkdir(base)
-    with contextlib.closing(Member(base + "/first", has_tls, signal.SIGTERM)) as first, \
-            contextlib.closing(remote.Server(base)) as second:
-        members = {"s1": first, "s2": second}
-        cluster = ",".join("%s=http://127.0.0.1:%d" % (name, member.peer_port) for name, member in members.items())
-        for name, member in members.items():
-            member.arguments[member.arguments.index("--name") + 1] = name
-            member.arguments[member.arguments.index("--initial-cluster") + 1] = cluster
+    with contextlib.closing(StoppingMember(base + "/first", has_tls, signal.SIGTERM)) as first, \
+            contextlib.closing(Member(base, (), name="s2").serve_clients()) as second:
+        for member in cluster.introduce([first, second]):
             member.spawn()
         first.wait_ready()
         yield first
@@ -193,13 +190,13 @@ def expect_no_wait_for_download(member, is_done):
 @test(limit=120, soak="it measures how long the port is closed")
 def a_slow_download_does_not_prolong_a_reload(base):
     ctypes.CDLL(None).prctl(handover.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
-    with contextlib.closing(Member(base + "/member", False, signal.SIGUSR2)) as member:
+    with contextlib.closing(StoppingMember(base + "/member", False, signal.SIGUSR2)) as member:
         expect_no_wait_for_download(member, lambda: stored_puts(member))
 
 
 @test(limit=120, soak="it measures how long the port is closed")
 def a_slow_download_does_not_prolong_the_stop_of_a_single_member(base):
-    with contextlib.closing(Member(base + "/member", False, signal.SIGTERM)) as member:
+    with contextlib.closing(StoppingMember(base + "/member", False, signal.SIGTERM)) as member:
         expect_no_wait_for_download(member, lambda: not member.alive())
 
 

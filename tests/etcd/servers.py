@@ -10,20 +10,11 @@ import urllib.error
 import urllib.request
 
 from harness import rig, tap
+from harness.member import Member
 from harness.ports import free_ports
 
 # By itself it gives up after seconds, which a busy machine may take.
 os.environ.update(ETCDCTL_COMMAND_TIMEOUT="%ds" % (60 * tap.SLOW), ETCDCTL_DIAL_TIMEOUT="%ds" % (20 * tap.SLOW))
-
-
-def memory():
-    """A directory for data whose durability is not what is tested, so that a
-    busy disk fails no election; None where there is no room."""
-    try:
-        free = shutil.disk_usage("/dev/shm").free
-    except OSError:
-        return None
-    return rig.directory("/dev/shm") if free > 4 << 30 else None
 
 
 def need_modules():
@@ -72,7 +63,7 @@ class Etcd:
     def __init__(self, arguments=(), number=1, ports=None, mounts=()):
         if shutil.which("etcd") is None:
             tap.skip_all("etcd is not installed")
-        self.base = memory() or rig.directory()
+        self.base = rig.memory() or rig.directory()
         self.log = os.path.join(self.base, "etcd.log")
         client_ports, peer_ports = ports or ([p] for p in free_ports(2))
         self.address = "127.0.0.1:%d" % client_ports[number - 1]
@@ -112,7 +103,7 @@ class Keelfs:
     def __init__(self, arguments=(), number=1, ports=None, mounts=()):
         client_ports, peer_ports = ports or ([p] for p in free_ports(2))
         self.address = "127.0.0.1:%d" % client_ports[number - 1]
-        self.node = rig.Node(base=memory(), mounts=mounts, arguments=_flags(number, client_ports, peer_ports) + list(arguments))
+        self.node = Member(base=rig.memory(), mounts=mounts, arguments=_flags(number, client_ports, peer_ports) + list(arguments))
         self.mounts = self.node.mounts
 
     def start(self):

@@ -6,6 +6,7 @@ import os
 import subprocess
 
 from harness import calls, remote, rig
+from harness.member import standalone
 
 CLONE_NEWNS = 0x20000
 MARK = "user.keelfs.owners"
@@ -51,9 +52,7 @@ class Mount(remote.Remote):
     def __init__(self, base, source, name, ids, options=""):
         super().__init__(base, source, name, rig.PATIENT + ",allow_other" + options)
         self.etc = Etc(base, name, ids)
-
-    def command(self):
-        return self.etc.wrap + super().command()
+        self.wrap = self.etc.wrap
 
 
 @contextlib.contextmanager
@@ -67,11 +66,9 @@ def two_machines(base, options="", owners="names"):
     os.chmod(base, 0o755)
     for words in (["--make-rprivate", "/"], ["--bind", base, base], ["--make-shared", base]):
         subprocess.run(["mount", "-n", *words], check=True)
-    one = remote.Server(base, arguments=("--mount-options", rig.PATIENT + ",allow_other"))
-    one.root, one.etc = base + "/one", Etc(base, "one", ONE)
+    one = standalone(base, mounts=["one"], mount_options=rig.PATIENT + ",allow_other")
+    one.etc = Etc(base, "one", ONE)
     one.wrap = one.etc.wrap
-    one.mounts.append(one.root)
-    os.mkdir(one.root)
     two = Mount(base, one.endpoint, "two", TWO, options)
     with contextlib.closing(one), contextlib.closing(two):
         one.start()

@@ -7,7 +7,7 @@ import os
 import re
 
 from harness import calls, cluster, rig, tap
-from harness.ports import free_ports
+from harness.member import Member, free_url
 
 EAGER = "kernel_cache_quiet=0"
 
@@ -56,36 +56,22 @@ class Api:
         self.call("kv/deleterange", key=b"/" + path.encode(), range_end=b"/" + end.encode() if end else b"")
 
 
-def _client_flags(port):
-    url = "http://127.0.0.1:%d" % port
-    return ["--listen-client-urls", url, "--advertise-client-urls", url, "--loop-spin", "0"]
+def _serve_api(member):
+    member.arguments += ["--loop-spin", "0"]
+    member.api = Api(member.serve_clients().port)
+    return member
 
 
-class Single(rig.Node):
+def single(base, options=EAGER, **more):
     """One member with two mounts."""
-
-    def __init__(self, base, options=EAGER, **more):
-        rig.need_root("leases for the kernel")
-        peer, client = free_ports(2)
-        super().__init__(base=base, mount_options="timeout=60s," + options, **more,
-                         arguments=["--listen-peer-urls", "http://127.0.0.1:%d" % peer, *_client_flags(client)])
-        self.api = Api(client)
-
-    def __enter__(self):
-        self.start()
-        return self
-
-    def __exit__(self, kind, *_):
-        if kind is not None:
-            tap.note(self.output()[-2000:])
-        self.close()
+    rig.need_root("leases for the kernel")
+    return _serve_api(Member(base, mount_options="timeout=60s," + options, arguments=["--listen-peer-urls", free_url()], **more))
 
 
 def three(base, options=EAGER):
     """Three members with one mount each."""
     rig.need_root("leases for the kernel")
     group = cluster.Cluster(base, options=dict.fromkeys((1, 2, 3), "timeout=60s," + options), arguments=["--read-leases"])
-    for member, port in zip(group.members, free_ports(3)):
-        member.arguments += _client_flags(port)
-        member.api = Api(port)
+    for member in group.members:
+        _serve_api(member)
     return group

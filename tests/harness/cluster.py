@@ -1,5 +1,6 @@
-"""Several nodes on loopback, and writers that remember what was acknowledged."""
+"""A cluster of members on loopback, and writers that remember what was acknowledged."""
 
+import contextlib
 import errno
 import mmap
 import os
@@ -9,8 +10,9 @@ import signal
 import time
 
 from harness import calls, remote, rig, tap
-from harness.ports import free_ports
-from harness.tap import expect
+from harness.member import Member
+from harness.membership import etcdctl, id_of, listed
+from harness.tap import expect, expect_equal
 
 CALL_LIMIT = 5  # seconds: what `timeout` is when nobody sets it
 ELECTION = 1.0  # seconds: --election-timeout when nobody sets it
@@ -34,60 +36,70 @@ def retry(call, *arguments):
         time.sleep(0.02)
 
 
-class Member(rig.Node):
-    """One member: a node with one mount."""
+def member(base, name, mounts=("m",), arguments=(), **options):
+    """A member in the directory base/name. It knows no others until introduce() or its knows() is called."""
+    home = os.path.join(base, name)
+    os.makedirs(home, exist_ok=True)
+    return Member(home, mounts, name=name, arguments=["--initial-cluster-token", "test", *arguments], **options)
 
-    def __init__(self, base, number, ports, arguments=(), mount_options=None, wrap=()):
-        self.name = "n%d" % number
-        urls = ["http://127.0.0.1:%d" % port for port in ports]
-        mine = urls[number - 1]
-        super().__init__(base=os.path.join(base, self.name), mounts=("m",), mount_options=mount_options, wrap=wrap,
-                         arguments=["--name", self.name, "--initial-advertise-peer-urls", mine,
-                                    "--listen-peer-urls", mine, "--initial-cluster-token", "test",
-                                    "--initial-cluster", ",".join(
-                                        "n%d=%s" % (n, url) for n, url in enumerate(urls, 1)),
-                                    *arguments])
-        self.root = self.mounts[0]
-        self.is_stopped = False
 
-    def freeze(self):
-        os.kill(self.pid, signal.SIGSTOP)
-        self.is_stopped = True
-        tap.wait_until(lambda: calls.read("/proc/%d/stat" % self.pid).rsplit(b")", 1)[1].split()[0] in b"TtZ", 20,
-                       "the stop of the process", pause=0.0005)
+def initial_cluster(members):
+    return ",".join("%s=%s" % (m.name, m.peer_url) for m in members)
 
-    def outlast_read_lease(self):
-        """After the others were stopped it still answers reads, until this returns."""
-        tap.wait_until(lambda: b"\nkeelfs_read_lease_held 0\n" in calls.read(self.root + "/.keelfs/metrics"), 20,
-                       "the end of the read lease")
 
-    def thaw(self):
-        if self.is_stopped:
-            os.kill(self.pid, signal.SIGCONT)
-            self.is_stopped = False
+def introduce(members):
+    """Makes these the first members of one cluster, and returns them."""
+    for m in members:
+        m.knows(initial_cluster(members))
+    return members
 
-    def kill(self):
-        self.is_stopped = False
-        super().kill()
 
-    def runs(self):
-        return self.alive() and not self.is_stopped
+def members_of(base, size, arguments=(), mounts=(), **options):
+    """The members n1, n2... of a new cluster, which serve clients. They are not started yet."""
+    return introduce([member(base, "n%d" % n, mounts, arguments, **options).serve_clients() for n in range(1, size + 1)])
 
-    def said(self, words):
-        """Whether any life of this node has printed the words."""
-        rig.await_log(self.pid)
-        with open(self.log, "rb") as f:
-            return words.encode() in f.read()
+
+def newcomer(base, name, state="new", others=(), arguments=()):
+    """A member with a mount and a client port. With the state "existing", it joins `others` once they have added it."""
+    m = member(base, name, arguments=["--initial-cluster-state", state, "--mount-options", "timeout=%ds" % (20 * tap.SLOW),
+                                      *arguments])
+    m.knows(initial_cluster([*others, m]))
+    return m.serve_clients()
+
+
+def start_together(members, limit=30):
+    """None is ready before a quorum runs. Returns the seconds until all are ready."""
+    began = time.monotonic()
+    for m in members:
+        m.spawn()
+    for m in members:
+        m.wait_ready(limit)
+    return time.monotonic() - began
+
+
+@contextlib.contextmanager
+def running(members):
+    """Runs these members, which may be a part of a cluster, and yields them."""
+    try:
+        start_together(members)
+        yield members
+    finally:
+        for m in members:
+            m.close()
 
 
 class Cluster:
-    """options: number of a member -> its --mount-options."""
+    """The members n1, n2..., each with a mount at its `root`. `with` starts them, and closes them.
+
+    options: number of a member -> its --mount-options. wrap: number of a member -> the command before it.
+    A test that changes the membership begins with the size 0, and calls first() or together(). `members` are the
+    current ones, and `all` includes those that have left or have yet to join."""
 
     def __init__(self, base, size=3, options=None, arguments=(), wrap=None):
         self.base = base
-        self.ports = free_ports(size)
-        self.members = [Member(base, n, self.ports, arguments, (options or {}).get(n), (wrap or {}).get(n, ()))
-                        for n in range(1, size + 1)]
+        self.members = introduce([member(base, "n%d" % n, arguments=arguments, mount_options=(options or {}).get(n),
+                                         wrap=(wrap or {}).get(n, ())) for n in range(1, size + 1)])
+        self.all = list(self.members)
 
     def __enter__(self):
         try:
@@ -100,19 +112,12 @@ class Cluster:
     def __exit__(self, kind, *_):
         if kind is not None:
             for m in self.members:
-                tap.note("%s's last lines:" % m.name)
-                tap.note("\n".join(m.output().splitlines()[-15:]))
+                m.note_last_lines()
         self.close()
 
     def start(self, members=None):
-        """Starts members together; returns the seconds until all are ready."""
-        members = self.members if members is None else members
-        began = time.monotonic()
-        for m in members:
-            m.spawn()
-        for m in members:
-            m.wait_ready(30)
-        return time.monotonic() - began
+        """Starts all members, or these; returns the seconds until they are ready."""
+        return start_together(self.members if members is None else members)
 
     def serve_clients(self):
         """Gives each member a client port, and returns the cluster."""
@@ -169,8 +174,53 @@ class Cluster:
                        for m in self.members if m.process is not None and m.process.poll() is not None)
 
     def close(self):
-        for m in self.members:
+        for m in dict.fromkeys([*self.all, *self.members]):
             m.close()
+
+    # --- changes of the membership, which need stock etcdctl ---
+
+    def first(self, name="n1", arguments=()):
+        """Starts a new cluster of one member, and returns that."""
+        m = newcomer(self.base, name, arguments=arguments)
+        self.all.append(m)
+        self.members = [m]
+        self.start()
+        return m
+
+    def together(self, names, arguments=(), seconds=30):
+        """Starts these members as a new cluster."""
+        self.members = introduce([newcomer(self.base, name, arguments=arguments) for name in names])
+        self.all = list(self.members)
+        start_together(self.members, seconds)
+        tap.wait_until(lambda: set(listed(self.members)) == set(names), 20, "their names")
+
+    def led_by(self, m):
+        number = calls.attribute(m.root, "member_id")
+        if calls.attribute(m.root, "leader") != number:
+            etcdctl(self.members, "move-leader", number)
+            tap.wait_until(lambda: calls.attribute(m.root, "leader") == number, 10, "%s to lead" % m.name)
+
+    def grow(self, name, learner=False, arguments=()):
+        m = newcomer(self.base, name, "existing", self.members, arguments)
+        self.all.append(m)
+        tap.wait_until(lambda: "added to cluster" in etcdctl(
+            self.members, "member", "add", name, "--peer-urls=" + m.peer_url, *(["--learner"] if learner else []), ok=False),
+            20, "%s to be added" % name, pause=0.2)
+        m.start(30)
+        self.members.append(m)
+        # Query the existing members, because a learner refuses the request.
+        tap.wait_until(lambda: name in listed(self.members[:-1]), 20, "%s to say its name" % name)
+        return m
+
+    def remove(self, m):
+        number = id_of(self.members, m.name)
+        rest = [other for other in self.members if other is not m]
+        tap.wait_until(lambda: "removed from cluster" in etcdctl(rest, "member", "remove", number, ok=False), 20,
+                       "%s to be removed" % m.name, pause=0.2)
+        self.members = rest
+        tap.wait_until(lambda: not m.alive(), 20, "%s to stop" % m.name)
+        expect("removed from the cluster" in m.output(), "it does not say why it stopped:\n%s" % m.output()[-1500:])
+        expect_equal(m.reap(), 0, "the exit status of one that was removed")
 
 
 # --- writers that remember ---

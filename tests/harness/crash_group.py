@@ -6,13 +6,13 @@ import random
 import socket
 import time
 
-from harness import crash_model, tap
+from harness import cluster, tap
 from harness.crash_loads import RECOVERY, Load
 from harness.crash_model import Caller, Model
 from harness.tap import expect
 
 
-class Group(Load):
+class ReplicatedLoad(Load):
     nodes = ("n1", "n2", "n3")
 
     def hashes(self, names):
@@ -34,7 +34,7 @@ class Group(Load):
         self.hashes([name for name in self.nodes if nodes[name].alive()])
 
 
-class State(Group):
+class State(ReplicatedLoad):
     """The third member is behind what the log keeps and takes the leader's
     whole state."""
     name = "state transfer"
@@ -51,10 +51,7 @@ class State(Group):
     def make(self, base):
         model, nodes = Model(), self.all(base, {}, {})
         try:
-            for node in nodes.values():
-                node.spawn()
-            for node in nodes.values():
-                node.wait_ready(30)
+            cluster.start_together(nodes.values())
             for turn, (name, steps) in enumerate((("n3", [("txn", [("early", b"1", 0)]), ("hash",)]),
                                                   ("n1", self.later()), ("n2", [("hash",)]))):
                 caller = Caller(self.address(name))
@@ -75,15 +72,12 @@ class State(Group):
         return [("serves",), ("txn", [("new", b"1", 0)]), ("hash",), ("txn", [("new", b"2", 0)])]
 
     def start(self, nodes):
-        for name in ("n1", "n2"):
-            nodes[name].spawn()
-        for name in ("n1", "n2"):
-            nodes[name].wait_ready(30)
+        cluster.start_together([nodes["n1"], nodes["n2"]])
         nodes["n3"].spawn()
         return self.wait(nodes)
 
 
-class Members(Group):
+class Reconfiguration(ReplicatedLoad):
     """A learner is added, given another URL and removed; then a member goes."""
     name = "member change"
     arguments = ("--strict-reconfig-check=false",)
@@ -146,7 +140,7 @@ class Members(Group):
         self.hashes(names)
 
 
-class Join(Group):
+class Join(ReplicatedLoad):
     """A cluster of one that waits for its second member; the new one is the
     victim, from its first breath."""
     name = "join"
@@ -211,4 +205,4 @@ class Join(Group):
         return True
 
 
-GROUPS = [State, Members, Join]
+GROUPS = [State, Reconfiguration, Join]

@@ -10,8 +10,9 @@ import random
 import subprocess
 import time
 
-from harness import calls, crash_image, crash_model, history, rig, tap
+from harness import calls, cluster, crash_image, crash_model, history, rig, tap
 from harness.crash_model import Caller, Model, Record
+from harness.member import Member
 from harness.tap import expect, expect_equal
 
 HEARTBEAT, ELECTION = 30, 300  # milliseconds
@@ -45,15 +46,12 @@ class Load:
         return homes.get(name) or os.path.join(base, name, "data")
 
     def node(self, base, name, wrap=(), homes=None, among=None, arguments=(), mounts=()):
-        among = among or self.nodes
-        return rig.Node(base=os.path.join(base, name), data=self.home(base, name, homes or {}), mounts=mounts, wrap=wrap,
-                        arguments=["--name", name, "--initial-advertise-peer-urls", self.peer(name),
-                                   "--listen-peer-urls", self.peer(name), "--initial-cluster-token", "points",
-                                   "--initial-cluster", ",".join("%s=%s" % (n, self.peer(n)) for n in among),
-                                   "--listen-client-urls", "http://" + self.address(name),
-                                   "--advertise-client-urls", "http://" + self.address(name),
-                                   "--heartbeat-interval", str(HEARTBEAT), "--election-timeout", str(ELECTION),
-                                   *self.arguments, *arguments])
+        node = Member(os.path.join(base, name), mounts, self.home(base, name, homes or {}), wrap=wrap, name=name,
+                      peer_url=self.peer(name), arguments=[
+                          "--initial-cluster-token", "points", "--heartbeat-interval", str(HEARTBEAT),
+                          "--election-timeout", str(ELECTION), *self.arguments, *arguments])
+        node.knows(",".join("%s=%s" % (n, self.peer(n)) for n in among or self.nodes))
+        return node.serve_clients("http://" + self.address(name))
 
     def all(self, base, wraps, homes):
         made = {}
@@ -84,10 +82,7 @@ class Load:
         model = self.model()
         nodes = self.all(base, {}, {})
         try:
-            for node in nodes.values():
-                node.spawn()
-            for node in nodes.values():
-                node.wait_ready(30)
+            cluster.start_together(nodes.values())
             caller = self.caller(nodes)
             caller.perform(("serves",))
             record = crash_model.run(caller, self.begin(), lambda: False)
@@ -360,15 +355,14 @@ class Files(Load):
 
 # --- commands: a snapshot's file saved and restored ---
 
-class Command(rig.Node):
+class Command(rig.Daemon):
     """A process that ends by itself."""
 
     def __init__(self, base, words, wrap):
-        super().__init__(base=base, mounts=(), wrap=wrap)
-        self.words = words
+        super().__init__(base, arguments=words, wrap=wrap)
 
     def command(self):
-        return self.wrap + [rig.keelfs(), *self.words]
+        return self.wrap + [rig.keelfs(), *self.arguments]
 
     def run(self):
         self.spawn()

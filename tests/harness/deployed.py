@@ -13,7 +13,7 @@ import socket
 import subprocess
 import threading
 
-from harness import group, rig, tap
+from harness import cluster, rig, tap
 from harness.tap import expect, expect_equal
 
 HOOK = """#!/bin/sh
@@ -128,23 +128,19 @@ class Deployer:
         return self.output()
 
 
-class Site:
+class Deployment:
     """A cluster, and agents for the service `app`."""
 
     def __init__(self, base, members=1, arguments=()):
         os.umask(0o022)  # the deployer names files that a group may write to
         self.base, self.agents, self.count = pathlib.Path(base), [], 0
-        self.members = [group.Member(base, "n%d" % n, arguments=arguments) for n in range(1, members + 1)]
-        self.endpoints = ",".join(m.client_url for m in self.members)
+        self.members = cluster.introduce([cluster.newcomer(base, "n%d" % n, arguments=arguments) for n in range(1, members + 1)])
+        self.endpoints = ",".join(m.url for m in self.members)
         self.mount = pathlib.Path(self.members[0].root)
         self.binary = None  # of the deployer, instead of rig.keelfs()
 
     def __enter__(self):
-        for m in self.members:
-            m.knows(",".join("%s=%s" % (other.name, other.peer_url) for other in self.members))
-            m.spawn()
-        for m in self.members:
-            m.wait_ready(30)
+        cluster.start_together(self.members)
         return self
 
     def __exit__(self, kind, *_):
@@ -228,7 +224,7 @@ class Wire:
     def __init__(self, member, limit=float("inf")):
         self.left = limit
         self.listener = socket.create_server(("127.0.0.1", 0))
-        self.endpoint, self.port = "127.0.0.1:%d" % self.listener.getsockname()[1], member.client
+        self.endpoint, self.port = "127.0.0.1:%d" % self.listener.getsockname()[1], member.port
         self.accepts = self.carries = True
         threading.Thread(target=self._accept, daemon=True).start()
 

@@ -3,8 +3,9 @@
 import contextlib
 import subprocess
 
-from harness import remote, rig, tap
+from harness import rig, tap
 from harness.calls import read, read_or_none
+from harness.member import standalone
 from harness.tap import expect_equal
 
 LINE = "server {name} {value}"
@@ -49,7 +50,7 @@ class Commands:
 
 @contextlib.contextmanager
 def site_of(base, kind="keelfs"):
-    server = remote.Server(rig.directory(base), kind)
+    server = standalone(rig.directory(base), kind)
     with contextlib.closing(server), contextlib.closing(Commands(server.base, server.endpoint)) as site:
         server.start()
         site.server = server

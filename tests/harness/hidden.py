@@ -6,6 +6,7 @@ import os
 import subprocess
 
 from harness import remote, rig, tap
+from harness.member import Member
 
 NO_PTRACE = ["setpriv", "--bounding-set=-sys_ptrace"]
 PID_NAMESPACE = ["unshare", "--pid", "--fork", "--kill-child"]
@@ -26,7 +27,7 @@ def served(base, wrap=(), options=None):
     if run(wrap, "true"):
         raise tap.Skip("%s is not allowed here" % " ".join(wrap))
     os.chmod(base, 0o755)
-    node = rig.Node(base, mounts=("a",), wrap=wrap, mount_options=options)
+    node = Member(base, mounts=("a",), wrap=wrap, mount_options=options)
     node.start()
     try:
         yield node, node.mounts[0]
@@ -49,9 +50,6 @@ class Sidecar(remote.Remote):
     def __init__(self, server, name="sidecar", options=rig.PATIENT, arguments=()):
         super().__init__(server.base, server.endpoint, name, options, arguments)
         self.wrap = PID_NAMESPACE
-
-    def command(self):
-        return self.wrap + super().command()
 
 
 @contextlib.contextmanager

@@ -7,6 +7,7 @@ import subprocess
 from harness import rig, tap
 from harness.calls import put, read
 from harness.mapper import PAGE, need_shared_mappings
+from harness.member import Member
 from harness.ports import free_ports
 from harness.service import Service
 
@@ -21,9 +22,9 @@ def served(node):
 
 def member(base, options=rig.PATIENT, mounts=("a",), flags=()):
     peer, client = ("127.0.0.1:%d" % port for port in free_ports(2))
-    node = rig.Node(base=base, mounts=mounts, mount_options=options,
-                    arguments=["--listen-peer-urls", "http://" + peer, "--listen-client-urls", "http://" + client,
-                               "--bcrypt-cost", "4", *flags])
+    node = Member(base=base, mounts=mounts, mount_options=options,
+                  arguments=["--listen-peer-urls", "http://" + peer, "--listen-client-urls", "http://" + client,
+                             "--bcrypt-cost", "4", *flags])
     node.endpoint = client
     return served(node)
 

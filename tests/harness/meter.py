@@ -10,6 +10,7 @@ import subprocess
 import time
 
 from harness import remote, rig, tap
+from harness.member import Member
 
 FACTOR = 10
 # The most by which a step's CPU time may grow at FACTOR times the size. A quadratic step grows 100 times.
@@ -37,15 +38,13 @@ def prefix_range(prefix):
     return {"key": encoded(prefix), "range_end": encoded(prefix[:-1] + chr(ord(prefix[-1]) + 1))}
 
 
-class Member(remote.Server):
+class MeteredMember(Member):
     """A single member with a mount at `root`."""
 
     def __init__(self, base):
-        super().__init__(base=base, arguments=["--max-txn-ops", str(BATCH), "--bcrypt-cost", "4"])
-        self.root = base + "/mount"
-        self.mounts = [self.root]
-        self.arguments += ["--mount-options", "timeout=10m"]
-        os.mkdir(self.root)
+        super().__init__(base, ["mount"], arguments=["--max-txn-ops", str(BATCH), "--bcrypt-cost", "4"],
+                         mount_options="timeout=10m", name="s1")
+        self.serve_clients()
         self.connection = None
         self.headers = {}
 
@@ -107,7 +106,7 @@ class Meter(contextlib.ExitStack):
         return node
 
     def member(self):
-        return self.start(Member(rig.directory(self.base)), self.daemons)
+        return self.start(MeteredMember(rig.directory(self.base)), self.daemons)
 
     def remote(self, member):
         return self.start(remote.Remote(rig.directory(self.base), member.endpoint, mount_options="timeout=10m",

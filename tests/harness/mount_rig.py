@@ -4,8 +4,8 @@ import contextlib
 import os
 import tempfile
 
-from harness import remote, rig, tap
-from harness.tap import expect_equal
+from harness import commands, remote, rig, tap
+from harness.member import standalone
 
 ARRIVES = 10
 
@@ -23,13 +23,9 @@ class MountRig:
     def ensure(self):
         if self.processes:
             return
-        self.server = remote.Server()
+        self.server = standalone(mounts=("own", "member"), mount_options=rig.PATIENT + ",publish_idle=200ms")
         self.base = self.server.base
         self.roots = {name: f"{self.base}/{name}" for name in ("own", "member")}
-        self.server.mounts = list(self.roots.values())
-        self.server.arguments += ["--mount-options", rig.PATIENT + ",publish_idle=200ms"]
-        for root in self.server.mounts:
-            os.mkdir(root)
         self.processes = [self.server]
         self.server.start()
         self.mounts = {name: self.mount(name, self.modes[name].format(base=self.base)) for name in self.modes}
@@ -48,8 +44,7 @@ class MountRig:
         return name
 
     def ctl(self, *words):
-        done = remote.run("--endpoints", self.server.endpoint, f"--command-timeout={int(10 * tap.SLOW)}s", *words)
-        expect_equal(done.returncode, 0, done.stderr)
+        commands.output(self.server, *words)
 
     def arguments(self):
         return (self,)

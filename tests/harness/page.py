@@ -9,6 +9,7 @@ from typing import Any
 
 from harness import rig
 from harness.browser import Browser
+from harness.member import Member
 from harness.tap import expect
 
 SLOW_BROWSER = "each browser test takes seconds of CPU"
@@ -18,7 +19,7 @@ def coded(text: str | bytes) -> str:
     return base64.b64encode(text if isinstance(text, bytes) else text.encode()).decode()
 
 
-class Server(rig.Node):
+class PageHost(Member):
     """A node that only serves, with a browser's restrictions on."""
 
     def __init__(self, base: str, *arguments: str, mounts: tuple[str, ...] = (), start: bool = True) -> None:
@@ -63,13 +64,13 @@ class Rig:
         rig.keelfs()
         self.base = rig.directory()
         self.browser: Browser | None = None
-        self.server: Server | None = None
+        self.server: PageHost | None = None
 
     def ensure(self) -> None:
         if self.browser is None:
             self.browser = Browser(self.base)
         if self.server is None or not self.server.alive():
-            self.server = Server(self.base)
+            self.server = PageHost(self.base)
 
     def arguments(self) -> tuple[Any, ...]:
         return self.browser, self.server
@@ -86,12 +87,12 @@ class Rig:
                 one.close()
 
 
-def key_page(b: Browser, s: Server, key: str) -> None:
+def key_page(b: Browser, s: PageHost, key: str) -> None:
     b.open("about:blank")
     b.open("%s/ui/#/keys/%s" % (s.url, key))
 
 
-def put_many(s: Server, names: list[str]) -> None:
+def put_many(s: PageHost, names: list[str]) -> None:
     for start in range(0, len(names), 125):
         s.ask("kv/txn", success=[{"request_put": {"key": coded(name)}} for name in names[start:start + 125]])
 
@@ -101,7 +102,7 @@ def rows(b: Browser, selector: str) -> list[str]:
             for text in b.js("return [...document.querySelectorAll(arguments[0])].map(e => e.innerText)", selector)]
 
 
-def compare_folder(b: Browser, s: Server, folder: str, revision: int) -> None:
+def compare_folder(b: Browser, s: PageHost, folder: str, revision: int) -> None:
     b.open("about:blank")
     b.open("%s/ui/#/folder/%s" % (s.url, folder))
     b.sees(", at revision", "Live")
@@ -109,10 +110,10 @@ def compare_folder(b: Browser, s: Server, folder: str, revision: int) -> None:
     b.click("Compare")
 
 
-def mounted() -> contextlib.closing[Server]:
+def mounted() -> contextlib.closing[PageHost]:
     rig.need_fuse()
     rig.need_root("chown")
-    return contextlib.closing(Server(rig.directory(), mounts=("m",)))
+    return contextlib.closing(PageHost(rig.directory(), mounts=("m",)))
 
 
 def click_undo(b: Browser, number: int | str) -> None:

@@ -5,22 +5,19 @@ import random
 import subprocess
 
 from harness import calls, cluster, rig, tap
-from harness.ports import free_ports
 from harness.tap import expect
 
 MB = 1000000
 DATA = random.Random(tap.SEED).randbytes(4 * MB)
 
 
-class Served(cluster.Cluster):
-    """Members with client URLs and a quota each."""
-
-    def __init__(self, base, quotas, arguments=(), mount_options=None):
-        options = {n: ",".join(filter(None, (patient, mount_options))) for n, patient in cluster.patient().items()}
-        super().__init__(base, len(quotas), options, arguments)
-        for m, port, quota in zip(self.members, free_ports(len(quotas)), quotas):
-            m.url = "http://127.0.0.1:%d" % port
-            m.arguments += ["--listen-client-urls", m.url, "--quota-backend-bytes", str(quota)]
+def with_quotas(base, quotas, arguments=(), mount_options=None):
+    """A cluster with a member for each quota."""
+    options = {n: ",".join(filter(None, (patient, mount_options))) for n, patient in cluster.patient().items()}
+    c = cluster.Cluster(base, len(quotas), options, arguments).serve_clients()
+    for m, quota in zip(c.members, quotas):
+        m.arguments += ["--quota-backend-bytes", str(quota)]
+    return c
 
 
 def keelfs(m, *words, fails=False):

@@ -7,43 +7,22 @@ import signal
 import subprocess
 
 from harness import rig, tap
-from harness.ports import free_ports
+from harness.member import standalone
 
 STORES = ("own", "keelfs", "etcd")
 
 
-class Server(rig.Node):
-    """A keelfs or etcd member that serves clients and has no mount."""
-
-    def __init__(self, base=None, kind="keelfs", arguments=(), scheme="http"):
-        super().__init__(base=base, mounts=())
-        self.kind = kind
-        self.port, self.peer_port = free_ports(2)
-        self.endpoint = "127.0.0.1:%d" % self.port
-        client, peer = "%s://%s" % (scheme, self.endpoint), "http://127.0.0.1:%d" % self.peer_port
-        self.arguments = ["--name", "s1", "--listen-client-urls", client, "--advertise-client-urls", client,
-                          "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
-                          "--initial-cluster", "s1=" + peer, *arguments]
-
-    def command(self):
-        if self.kind == "etcd":
-            return ["etcd", "--data-dir", self.data, *self.arguments]
-        return super().command()
-
-
-class Remote(rig.Node):
+class Remote(rig.Daemon):
     """One `keelfs mount` process, in the foreground."""
 
     def __init__(self, base, endpoints, name="m", mount_options=None, arguments=()):
-        super().__init__(base=base, mounts=(name,))
+        super().__init__(base, [name], arguments)
         self.endpoints = endpoints
-        self.root = self.mounts[0]
         self.log = os.path.join(base, name + ".log")
         self.options = ["-o", mount_options] if mount_options else []
-        self.arguments = list(arguments)
 
     def command(self):
-        return [self.binary or rig.keelfs(), "mount", "--foreground", *self.options, *self.arguments,
+        return [*self.wrap, self.binary or rig.keelfs(), "mount", "--foreground", *self.options, *self.arguments,
                 self.endpoints, self.root]
 
     def is_ready(self):
@@ -66,14 +45,14 @@ class TwoRemotes:
     def ensure(self):
         if self.processes:
             return
-        server = Server(kind=self.kind)
+        server = standalone(kind=self.kind)
         self.processes = [server, *(Remote(server.base, server.endpoint, name, rig.PATIENT) for name in ("a", "b"))]
         for process in self.processes:
             process.start()
 
     def arguments(self):
         server, a, b = self.processes
-        return (rig.Tree(a.root, b.root, server),)
+        return (rig.Tree(a.root, b.root, server, is_remote=True),)
 
     def unhang(self):
         for process in self.processes:
@@ -113,18 +92,14 @@ def served(base, kind="keelfs", options=None):
     """The server, and the roots of its own mount (if it is keelfs) and of a remote one."""
     rig.need_root("becoming another user")
     os.chmod(base, 0o755)
-    own = [base + "/own"] if kind == "keelfs" else []
-    server = Server(base=base, kind=kind)
-    server.mounts = own
+    server = standalone(base, kind, mounts=["own"] if kind == "keelfs" else [])
     if options is not None:
         server.arguments += ["--mount-options", options]
     mount = Remote(base, server.endpoint, mount_options="allow_other")
-    for path in own:
-        os.mkdir(path)
     try:
         server.start()
         mount.start()
-        yield server, [*own, mount.root]
+        yield server, [*server.mounts, mount.root]
     finally:
         mount.close()
         server.close()

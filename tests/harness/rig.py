@@ -1,8 +1,9 @@
-"""Nodes and mounts for the tests: start, stop, kill, and leave nothing behind."""
+"""Processes and mounts for the tests: start, stop, kill, and leave nothing behind."""
 
 import atexit
 import contextlib
 import ctypes
+import functools
 import os
 import re
 import shutil
@@ -12,7 +13,6 @@ import tempfile
 import time
 
 from harness import tap
-from harness.ports import free_ports
 
 READY = "ready to serve client requests"
 PATIENT = "timeout=%ds" % (5 * tap.SLOW)  # the default, scaled: for mounts whose calls must succeed
@@ -127,6 +127,16 @@ def directory(under=None):
     return path
 
 
+def memory():
+    """A directory for data whose durability is not what is tested, so that a
+    busy disk fails no election; None where there is no room."""
+    try:
+        free = shutil.disk_usage("/dev/shm").free
+    except OSError:
+        return None
+    return directory("/dev/shm") if free > 4 << 30 else None
+
+
 def mounts_below(path):
     found = []
     with open("/proc/self/mountinfo") as f:
@@ -158,7 +168,7 @@ atexit.register(_clean)
 tap.AT_END.append(_clean)
 
 
-# --- a node ---
+# --- processes ---
 
 PR_SET_PDEATHSIG = 1
 WRITING_LOG = re.compile(rb"\(keelfs-log\) [RD]")
@@ -218,42 +228,53 @@ def client_flags(url):
     return ["--listen-client-urls", url, "--advertise-client-urls", url]
 
 
-class Node:
-    """One `keelfs server` process.
+class Daemon:
+    """A process that logs to the file `log`, and may have mounts. `with` starts it, and closes it.
 
-    wrap: a command before it (strace and the like).  Its output is in log."""
+    mounts: their paths, relative to `base`. wrap: a command to put before it, such as strace."""
 
-    def __init__(self, base=None, mounts=("a", "b"), data=None, arguments=(), wrap=(),
-                 mount_options=None):
+    def __init__(self, base=None, mounts=(), arguments=(), wrap=(), binary=None):
         self.base = base or directory()
-        self.data = data or os.path.join(self.base, "data")
-        self.mounts = [os.path.join(self.base, m) for m in mounts]
-        for m in self.mounts:
-            if not mounts_at(m):
-                os.makedirs(m, exist_ok=True)
+        self.mounts = []
+        for path in mounts:
+            self.add_mount(path)
         self.arguments = list(arguments)
-        if mount_options:
-            self.arguments += ["--mount-options", mount_options]
         self.wrap = list(wrap)
-        self.binary = None  # another than keelfs()
+        self.binary = binary  # another than keelfs()
         self.log = os.path.join(self.base, "node.log")
         self.process = None
         self.pid = None
         self.log_from = 0
+        self.is_frozen = False
 
-    def serve_clients(self, url=None):
-        """Serves clients from the next start on, by default at a free port. Sets url, endpoint and port, and returns the node."""
-        self.url = url or "http://127.0.0.1:%d" % free_ports(1)[0]
-        self.endpoint = self.url.partition("://")[2]
-        self.port = int(self.url.rpartition(":")[2])
-        self.arguments += client_flags(self.url)
+    def __enter__(self):
+        try:
+            self.start()
+        except BaseException:
+            self.close()
+            raise
         return self
 
+    def __exit__(self, kind, *_):
+        if kind is not None:
+            self.note_last_lines()
+        self.close()
+
+    def add_mount(self, path):
+        """Creates a mount point for the next start, and returns its full path."""
+        path = os.path.join(self.base, path)
+        if not mounts_at(path):
+            os.makedirs(path, exist_ok=True)
+        self.mounts.append(path)
+        return path
+
+    @functools.cached_property
+    def root(self):
+        """The first mount."""
+        return self.mounts[0]
+
     def command(self):
-        command = self.wrap + [self.binary or keelfs(), "server", "--data-dir", self.data]
-        for m in self.mounts:
-            command += ["--mount", m]
-        return command + self.arguments
+        raise NotImplementedError
 
     def spawn(self):
         """Starts the process; does not wait until it is ready."""
@@ -261,6 +282,7 @@ class Node:
             need_root("mounting under strace")  # a traced fusermount3 loses its privileges
         if self.mounts and any("allow_other" in str(word) for word in self.command()):
             need_root("allow_other")
+        os.makedirs(self.base, exist_ok=True)
         self.log_from = os.path.getsize(self.log) if os.path.exists(self.log) else 0
         with open(self.log, "ab") as out, open(os.devnull, "rb") as nothing:
             self.process = Process(self.command(), stdin=nothing, stdout=out, stderr=out, cwd="/", preexec_fn=die_with_parent,
@@ -273,6 +295,17 @@ class Node:
         with open(self.log, "rb") as f:
             f.seek(self.log_from)
             return f.read().decode("utf-8", "replace")
+
+    def said(self, words):
+        """Whether it has printed the words since its first start."""
+        await_log(self.pid)
+        with open(self.log, "rb") as f:
+            return words.encode() in f.read()
+
+    def note_last_lines(self):
+        if os.path.exists(self.log):
+            tap.note("the last lines of %s:" % self.log)
+            tap.note("\n".join(self.output().splitlines()[-15:]))
 
     def is_ready(self):
         return READY in self.output()
@@ -318,6 +351,23 @@ class Node:
     def alive(self):
         return self.process is not None and self.process.poll() is None
 
+    def runs(self):
+        return self.alive() and not self.is_frozen
+
+    def freeze(self):
+        """SIGSTOP. Returns when the process has stopped."""
+        def has_stopped():
+            with open("/proc/%d/stat" % self.pid, "rb") as f:
+                return f.read().rsplit(b")", 1)[1].split()[0] in b"TtZ"
+        os.kill(self.pid, signal.SIGSTOP)
+        self.is_frozen = True
+        tap.wait_until(has_stopped, 20, "the stop of the process", pause=0.0005)
+
+    def thaw(self):
+        if self.is_frozen:
+            os.kill(self.pid, signal.SIGCONT)
+            self.is_frozen = False
+
     def stop(self, limit=20):
         """A clean stop; returns the exit status."""
         if self.process is None:
@@ -337,6 +387,7 @@ class Node:
 
     def kill(self):
         """kill -9.  The dead mounts stay, as after a crash."""
+        self.is_frozen = False
         if self.process is None:
             return
         pid = self.pid or self._server_under_wrapper()
@@ -384,10 +435,11 @@ class Tree:
     """What a test body gets: one node's two mounts, or (plain) one ordinary
     directory under two names."""
 
-    def __init__(self, a, b, node):
+    def __init__(self, a, b, node, is_remote=False):
         self.a = a
         self.b = b
         self.node = node
+        self.is_remote = is_remote
 
     def need_records(self):
         """What is kept beside keys, which etcd cannot."""
@@ -396,7 +448,7 @@ class Tree:
 
     def over_the_api(self):
         """Its mounts are `keelfs mount`."""
-        return hasattr(self.node, "kind")
+        return self.is_remote
 
     def largest(self):
         """MiB that fit into a file: on etcd a file is one request."""
@@ -421,7 +473,8 @@ class TwoMounts:
             return
         keelfs()
         need_fuse()
-        self.node = Node(mount_options=",".join(filter(None, (PATIENT, mount_options))), arguments=arguments)
+        from harness.member import Member  # which imports this module
+        self.node = Member(mount_options=",".join(filter(None, (PATIENT, mount_options))), arguments=arguments)
 
     def ensure(self):
         if self.node is not None and not self.node.alive():

@@ -96,7 +96,7 @@ class Manager:
 
 
 class Service:
-    """Makes a rig.Node start through a manager. Create it before opening any file on a mount."""
+    """Makes a member or a remote mount start through a manager. Create it before opening any file on a mount."""
 
     def __init__(self, node, capacity=16, announces=True):
         self.node = node
@@ -132,7 +132,7 @@ class Service:
         node.pid = self.ask("spawn", node.command(), node.log, self.environment)
         node.process = self
 
-    # What rig.Node needs of a subprocess.Popen.
+    # What rig.Daemon needs of a subprocess.Popen.
     @property
     def pid(self):
         return self.ask("status")[0]

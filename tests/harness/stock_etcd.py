@@ -5,7 +5,8 @@ import os
 import shutil
 import subprocess
 
-from harness import rig, tap
+from harness import tap
+from harness.member import Member
 from harness.ports import free_ports
 from harness.served import ctl
 from harness.tap import expect
@@ -25,12 +26,12 @@ class Etcd:
     def __init__(self, folder, data, name="n1", peers=None, number=0):
         self.folder, self.data, self.name = folder, data, name
         self.peers = peers or free_ports(1)
-        self.own = "http://127.0.0.1:%d" % self.peers[number]
+        self.peer_url = "http://127.0.0.1:%d" % self.peers[number]
         self.url = "http://127.0.0.1:%d" % free_ports(1)[0]
-        self.initial = ",".join("n%d=http://127.0.0.1:%d" % (i, port) for i, port in enumerate(self.peers, 1))
+        self.initial_cluster = ",".join("n%d=http://127.0.0.1:%d" % (i, port) for i, port in enumerate(self.peers, 1))
         self.flags = ["--name", name, "--data-dir", data, "--listen-client-urls", self.url,
-                      "--advertise-client-urls", self.url, "--listen-peer-urls", self.own,
-                      "--initial-advertise-peer-urls", self.own, "--initial-cluster", self.initial,
+                      "--advertise-client-urls", self.url, "--listen-peer-urls", self.peer_url,
+                      "--initial-advertise-peer-urls", self.peer_url, "--initial-cluster", self.initial_cluster,
                       "--initial-cluster-token", "test"]
         self.process = None
 
@@ -78,11 +79,9 @@ def sums(folder):
     return found
 
 
-class Taken(rig.Node):
-    """keelfs with the flags of an etcd member."""
-
-    def __init__(self, etcd, *more):
-        base = etcd.data + ".run"
-        os.makedirs(base, exist_ok=True)
-        self.url = etcd.url
-        super().__init__(base=base, mounts=(), data=etcd.data, arguments=[*etcd.flags, *more])
+def successor_of(etcd, *more):
+    """keelfs with the flags and the data of an etcd member."""
+    member = Member(etcd.data + ".run", (), etcd.data, [*etcd.flags, *more])
+    os.makedirs(member.base, exist_ok=True)
+    member.url = etcd.url
+    return member

@@ -6,21 +6,23 @@ import select
 import ssl
 import time
 
-from harness import certs, h2, remote
+from harness import certs, h2
+from harness.member import Member
 
 GRACE, PATIENCE = 0.24, 1  # how long a member waits for requests, and for its responses to leave
 
 
-class Member(remote.Server):
+class StoppingMember(Member):
     """Its port serves clients with and without TLS."""
 
     def __init__(self, base, has_tls, how):
         os.mkdir(base)
-        super().__init__(base=base)
+        super().__init__(base, (), name="s1")
+        self.serve_clients()
         authority = certs.Authority(base + "/certs")
         pair = authority.pair("member")
-        self.url, self.how = "http://" + self.endpoint, how
-        self.arguments[self.arguments.index("--listen-client-urls") + 1] += ",https://" + self.endpoint
+        self.how = how
+        self.set_flag("--listen-client-urls", self.flag("--listen-client-urls") + ",https://" + self.endpoint)
         self.arguments += ["--cert-file", pair.cert_file, "--key-file", pair.key_file]
         self.tls = ssl.create_default_context(cafile=authority.file) if has_tls else None
         self.began, self.sent = None, []

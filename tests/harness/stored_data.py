@@ -9,27 +9,21 @@ import subprocess
 import tarfile
 
 from harness import ROOT, calls, etcdctl, rig
+from harness.member import Member
 from harness.tap import expect_equal
 
 RELEASES = sorted(glob.glob(os.path.join(ROOT, "tests/compat", "[0-9]*")))
 NEEDS = ("etcdctl",)
 
 
-class Stored(rig.Node):
+def stored_member(base: str, data: str, number: int, size: int) -> Member:
     """A member of the cluster that tests/compat/make started, with its ports."""
-
-    def __init__(self, base: str, data: str, number: int, size: int) -> None:
-        def url(n: int, port: int) -> str:
-            return "http://127.0.0.1:%d" % (port + n)
-        self.client = "127.0.0.1:%d" % (36000 + number)
-        super().__init__(base=os.path.join(base, "of-" + data), data=os.path.join(base, data), mounts=("m",),
-                         mount_options="timeout=60s",
-                         arguments=["--name", "n%d" % number,
-                                    *rig.client_flags(url(number, 36000)),
-                                    "--listen-peer-urls", url(number, 36100),
-                                    "--initial-advertise-peer-urls", url(number, 36100),
-                                    "--initial-cluster", ",".join(
-                                        "n%d=%s" % (n, url(n, 36100)) for n in range(1, size + 1))])
+    def url(n: int, port: int) -> str:
+        return "http://127.0.0.1:%d" % (port + n)
+    member = Member(os.path.join(base, "of-" + data), ["m"], os.path.join(base, data), mount_options="timeout=60s",
+                    name="n%d" % number, peer_url=url(number, 36100))
+    member.knows(",".join("n%d=%s" % (n, url(n, 36100)) for n in range(1, size + 1)))
+    return member.serve_clients(url(number, 36000))
 
 
 def unpack(archive: str, to: str) -> None:
@@ -37,8 +31,8 @@ def unpack(archive: str, to: str) -> None:
         t.extractall(to)
 
 
-def restored_from(base: str, file: str, binary: str | None = None) -> Stored:
-    node = Stored(base, "restored", 1, 1)
+def restored_from(base: str, file: str, binary: str | None = None) -> Member:
+    node = stored_member(base, "restored", 1, 1)
     node.binary = binary or rig.keelfs()
     done = subprocess.run([node.binary, "snapshot", "restore", file, "--data-dir", node.data, "--name", "n1",
                            "--initial-cluster", "n1=http://127.0.0.1:36101",
@@ -48,7 +42,7 @@ def restored_from(base: str, file: str, binary: str | None = None) -> Stored:
     return node
 
 
-def rich_record(node: Stored) -> list:
+def rich_record(node: Member) -> list:
     """The lines of rich.shown, as this node shows them."""
     root = node.mounts[0]
     others, directories, files = [], [], []
@@ -78,11 +72,11 @@ def rich_record(node: Stored) -> list:
         lines += ["# file: services", 'user.keelfs.default_ttl="%s"' % ttl, "", "%d %d" % (quota.f_blocks, quota.f_frsize)]
     lines.append(digest(".keelfs/at/%d/var/log" % int(calls.read(root + "/first-log-revision"))))
     for command in ("user list", "user get web", "role list", "role get app"):
-        lines += etcdctl.run(node.client, "--user", "root:example", *command.split()).splitlines()
-    return lines + etcdctl.run(node.client, "--user", "web:example", "get", "/etc/secret").splitlines()
+        lines += etcdctl.run(node.endpoint, "--user", "root:example", *command.split()).splitlines()
+    return lines + etcdctl.run(node.endpoint, "--user", "web:example", "get", "/etc/secret").splitlines()
 
 
-def expect_rich(node: Stored, release: str) -> None:
+def expect_rich(node: Member, release: str) -> None:
     with lzma.open(os.path.join(release, "rich.shown.xz"), "rt") as f:
         recorded = f.read().splitlines()
     found = rich_record(node)

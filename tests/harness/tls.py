@@ -4,7 +4,8 @@ import os
 import re
 import subprocess
 
-from harness import rig, tap, waits
+from harness import tap, waits
+from harness.member import Member, free_url
 from harness.ports import free_ports
 from harness.tap import expect_equal
 
@@ -33,27 +34,18 @@ def etcdctl(endpoints, ca, pair, *words, status=0, seconds=10 * tap.SLOW):
     return done.stdout if status == 0 else done.stderr
 
 
-class Server:
+class TlsMember(Member):
     """One member without mounts, its client port behind TLS."""
 
     def __init__(self, base, *arguments, pair=None):
-        self.port, self.metrics = free_ports(2)
-        self.url = "https://127.0.0.1:%d" % self.port
+        self.metrics = free_ports(1)[0]
         shown = ["--cert-file", pair.cert_file, "--key-file", pair.key_file] if pair else []
-        self.node = rig.Node(base, mounts=(), arguments=[
-            "--listen-client-urls", self.url, "--advertise-client-urls", self.url,
-            "--listen-metrics-urls", "http://127.0.0.1:%d" % self.metrics, *shown, *arguments])
-
-    def __enter__(self):
-        self.node.start()
-        return self
-
-    def __exit__(self, *_):
-        self.node.close()
+        super().__init__(base, (), arguments=["--listen-metrics-urls", "http://127.0.0.1:%d" % self.metrics, *shown, *arguments])
+        self.serve_clients(free_url("https"))
 
     def says(self, pattern, limit=5):
         """Waits for a line of the log."""
-        return tap.wait_until(lambda: re.search(pattern, self.node.output()), limit, "a line with " + pattern)
+        return tap.wait_until(lambda: re.search(pattern, self.output()), limit, "a line with " + pattern)
 
     def refuses(self, ca, pair, pattern):
         """The handshake fails and the log says why. etcdctl retries until its timeout, which

@@ -17,29 +17,27 @@ import urllib.request
 
 from harness import inotify, remote, rig, tap
 from harness.calls import put, read
+from harness.member import Member
 from harness.tap import expect, expect_equal, test
 
 KERNEL = tuple(map(int, re.findall(r"\d+", os.uname().release)[:2]))
 AT_FDCWD, RENAME_EXCHANGE = -100, 2
 
 
-class Member(remote.Server):
+class KeptMember(Member):
     """It runs under `keelfs keep`, so that its mounts outlast a crash."""
 
     def command(self):
         return [rig.keelfs(), "keep", self.base + "/keep", "m", "--", *super().command()[1:]]
 
 
-class Site(rig.NoNode):
+class KeptMounts(rig.NoNode):
     member = None
 
     def __init__(self):
         super().__init__()
         self.base, self.count = rig.directory(), 0
-        Site.member = Member(self.base, arguments=["--mount-options", rig.PATIENT])
-        self.member.mounts = [self.base + "/a", self.base + "/b"]
-        for point in self.member.mounts:
-            os.mkdir(point)
+        KeptMounts.member = KeptMember(self.base, mount_options=rig.PATIENT, name="s1").serve_clients()
         self.keeper = subprocess.Popen([rig.keelfs(), "keep", self.base + "/keep"], stdout=sys.stderr,
                                        preexec_fn=rig.die_with_parent)
         tap.wait_until(lambda: list(pathlib.Path(self.base).glob("keep/*")), 20, "the keeper's start")
@@ -64,7 +62,7 @@ class Site(rig.NoNode):
 
 
 def client(*words):
-    return [rig.keelfs(), "--endpoints", Site.member.endpoint, *words]
+    return [rig.keelfs(), "--endpoints", KeptMounts.member.endpoint, *words]
 
 
 def fork(body, *arguments):
@@ -196,7 +194,7 @@ def the_kernels_cache_is_never_stale(a, b, _r):
     def is_cached(name):
         for _ in range(40):
             os.stat(b + name)
-        metrics = urllib.request.urlopen("http://%s/metrics" % Site.member.endpoint).read()
+        metrics = urllib.request.urlopen("http://%s/metrics" % KeptMounts.member.endpoint).read()
         return re.search(rb"^keelfs_mount_cached\S* [1-9]", metrics, re.M)
     rig.need_root("the kernel's cache")
     os.mkdir(a + "d")
@@ -270,7 +268,7 @@ def a_shared_mapping_saves_or_is_refused_by_an_old_kernel(a, b, _r):
 
 @test()
 def an_unnamed_file_works_or_the_log_says_otherwise(a, _b, _r):
-    expect_equal("O_TMPFILE" in Site.member.output(), KERNEL < (6, 1), "whether the log warns")
+    expect_equal("O_TMPFILE" in KeptMounts.member.output(), KERNEL < (6, 1), "whether the log warns")
     if KERNEL >= (6, 1):
         os.close(os.open(a, os.O_TMPFILE | os.O_WRONLY))
 
@@ -298,7 +296,7 @@ def hard_links_and_exchanges_reach_other_mounts(a, b, r):
 def other_kinds_of_mount_follow_changes(a, _b, _r):
     for options in "consistency=serializable", "data=pages", "events=off", "noopen":
         put(a + "../f", b"")
-        mount = remote.Remote(rig.directory(), Site.member.endpoint, mount_options=options)
+        mount = remote.Remote(rig.directory(), KeptMounts.member.endpoint, mount_options=options)
         mount.start()
         for value in b"one", b"two", b"three":
             put(a + "../f", value)
@@ -329,7 +327,7 @@ def the_fence_ends_descendants_before_the_lock_expires(*_):
 
 @test(limit=60)
 def open_files_and_watches_outlast_a_crash_and_a_reload(a, b, _r):
-    member, watcher = Site.member, watch(b)
+    member, watcher = KeptMounts.member, watch(b)
     server = int(read("/proc/{0}/task/{0}/children".format(member.pid)).split()[0])
     for pid, number in (server, signal.SIGKILL), (member.pid, signal.SIGUSR2):
         put(a + "f", b"onetwo")
@@ -344,4 +342,4 @@ def open_files_and_watches_outlast_a_crash_and_a_reload(a, b, _r):
 
 
 if __name__ == "__main__":
-    tap.main(__doc__, lambda options: Site())
+    tap.main(__doc__, lambda options: KeptMounts())

@@ -20,15 +20,17 @@ import shutil
 import signal
 import subprocess
 import sys
-import tempfile
 import threading
 import time
+
+from harness import cluster
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 
 import jobs  # noqa: E402
 import workers  # noqa: E402
 from harness import calls, disks, remote, rig, tap  # noqa: E402
+from harness.member import Member  # noqa: E402
 from judge import Append, Call, Hold, Wrong, judge, judge_appends, judge_jobs, judge_locks  # noqa: E402
 from wires import Wires  # noqa: E402
 
@@ -38,29 +40,23 @@ LOCK_LASTS = 15  # seconds without a renewal
 YEAR = 365 * 24 * 3600
 
 
-class Member(rig.Node):
+class FaultyMember(Member):
     def __init__(self, base, number, size, wires):
         self.number = number
-        self.name = "n%d" % number
         self.network = wires.wrap(number)
         self.disk = disks.Disk(base, "ext4", 1024)
         peer = "http://%s:2380"
-        mine, own = peer % Wires.address(number), "http://%s:2379" % Wires.address(number)
         self.clock_file, self.last_pid = os.path.join(base, "clock"), None
         self.set_clock(0)
         # Only this process sees the wrong clock. It reads the file once a second.
         clock = ("env", "LD_PRELOAD=" + FAKETIME[0], "FAKETIME_TIMESTAMP_FILE=" + self.clock_file,
                  "FAKETIME_CACHE_DURATION=1", "FAKETIME_DONT_FAKE_MONOTONIC=1", "NO_FAKE_STAT=1")
         super().__init__(base=base, mounts=("m",), data=os.path.join(self.disk.path, "data"),
-                         wrap=self.network + clock, arguments=[
-                             "--name", self.name, "--initial-cluster-token", "torture",
-                             "--listen-peer-urls", mine, "--initial-advertise-peer-urls", mine,
-                             "--listen-client-urls", own, "--advertise-client-urls", own,
-                             "--initial-cluster", ",".join("n%d=%s" % (n, peer % Wires.address(n))
-                                                           for n in range(1, size + 1))])
-        self.root = self.mounts[0]
+                         wrap=self.network + clock, arguments=["--initial-cluster-token", "torture"],
+                         name="n%d" % number, peer_url=peer % Wires.address(number))
+        self.knows(",".join("n%d=%s" % (n, peer % Wires.address(n)) for n in range(1, size + 1)))
         self.address = "%s:2379" % Wires.address(number)
-        self.peer_url = mine
+        self.serve_clients("http://" + self.address)
 
     def set_clock(self, seconds):
         with open(self.clock_file + ".new", "w") as f:
@@ -177,7 +173,7 @@ class Torture:
         for n in range(1, options.members + 1):
             base = os.path.join(self.base, str(n))
             os.makedirs(base)
-            self.members.append(Member(base, n, options.members, self.wires))
+            self.members.append(FaultyMember(base, n, options.members, self.wires))
         for m in self.members[1::2]:
             m.binary = options.old
 
@@ -489,10 +485,7 @@ class Torture:
             shutil.copy(path, self.o.keep)
 
     def start(self):
-        for m in self.members:
-            m.spawn()
-        for m in self.members:
-            m.wait_ready(30)
+        cluster.start_together(self.members)
         os.makedirs(os.path.join(self.members[0].root, "t"), exist_ok=True)
         calls.put(os.path.join(self.members[0].root, "t", "%"), b"first:0:")  # the directory stays
         os.mkdir(os.path.join(self.members[0].root, jobs.FOLDER))

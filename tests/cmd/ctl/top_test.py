@@ -45,7 +45,7 @@ def changes(requests, context):
         time.sleep(0.1)
 
 
-class Cluster:
+class Mocks:
     """m1 leads and responds; each test decides what the others do."""
 
     def __init__(self, *others, watch=changes):
@@ -79,7 +79,7 @@ def port_of(listener):
 @test()
 @repeated
 def rates_are_between_two_looks(base):
-    cluster = Cluster()
+    cluster = Mocks()
     told = json.loads(cluster.top("-w", "json", "--interval=%ds" % (3 if tap.SOAK else 1)).stdout)
     one, = told["members"]
     expect(one["state"] == "leader" and told["prefixes"], told)
@@ -103,7 +103,7 @@ def who_is_down_holds_up_nobody(base):
     with socket.socket() as dead, socket.create_server(("127.0.0.1", 0)) as silent:
         dead.bind(("127.0.0.1", 0))
         others = port_of(dead), port_of(silent)
-        cluster = Cluster(*others)
+        cluster = Mocks(*others)
         began = tap.clock()
         done = cluster.top("--interval=1s")
         took = tap.clock() - began
@@ -120,7 +120,7 @@ def who_is_down_holds_up_nobody(base):
 @test()
 @repeated
 def a_report_fits_80_columns(base):
-    cluster = Cluster()
+    cluster = Mocks()
     for name, shown in (("m1", "m1  "), ("control-plane-" + "é" * 12 + "-07", "control")):
         cluster.one.answers["MemberList"] = message(
             (1, header(1)), (2, message((1, 1), (2, name), (4, "http://" + cluster.endpoint))))
@@ -138,9 +138,9 @@ def who_may_not_read_all_keys_is_told_so(base):
         next(requests)
         why = "rpc error: code = PermissionDenied desc = etcdserver: permission denied"
         yield message((3, True), (4, True), (6, why))
-    out = Cluster(watch=refuse).top("--interval=300ms").stdout
+    out = Mocks(watch=refuse).top("--interval=300ms").stdout
     expect("unavailable: etcdserver: permission denied\n" in out, out)
-    quiet = Cluster(watch=refuse)
+    quiet = Mocks(watch=refuse)
     out = quiet.top("--interval=300ms", "--prefixes=0").stdout
     expect("CHANGES" not in out and not quiet.one.requests("Watch"), "a watch that nobody wants")
 
@@ -148,7 +148,7 @@ def who_may_not_read_all_keys_is_told_so(base):
 @test()
 @repeated
 def a_token_that_went_with_a_member_is_replaced(base):
-    cluster = Cluster()
+    cluster = Mocks()
     status, tokens = cluster.one.answers["Status"], []
 
     def authenticate(requests, _context):
@@ -208,7 +208,7 @@ class Terminal:
 
 @test(limit=60)
 def a_terminal_is_left_as_it_was(base):
-    cluster = Cluster()
+    cluster = Mocks()
     for name, how in (("q", lambda t: os.write(t.screen, b"q")), ("Ctrl-C", lambda t: os.write(t.screen, b"\x03")),
                       ("SIGTERM", lambda t: t.process.send_signal(signal.SIGTERM)),
                       ("SIGINT", lambda t: t.process.send_signal(signal.SIGINT))):
@@ -222,7 +222,7 @@ def a_terminal_is_left_as_it_was(base):
 
 @test()
 def a_screen_has_its_size_and_no_more(base):
-    terminal = Terminal(Cluster())
+    terminal = Terminal(Mocks())
     terminal.read_until("/a/")
     terminal.resize(5, 30)
 
@@ -236,14 +236,14 @@ def a_screen_has_its_size_and_no_more(base):
 
 @test()
 def a_terminal_without_a_size_shows_it_all_the_same(base):
-    terminal = Terminal(Cluster(), size=(0, 0))
+    terminal = Terminal(Mocks(), size=(0, 0))
     terminal.read_until("PREFIX")
     terminal.end(lambda t: os.write(t.screen, b"q"))
 
 
 @test()
 def it_ends_when_nobody_reads_it(base):
-    cluster = Cluster()
+    cluster = Mocks()
     with subprocess.Popen([*AS_CHILD, rig.keelfs(), "--endpoints", cluster.endpoint, "top", "-i", "100ms", "-n", "100000"],
                           stdout=subprocess.PIPE, env=ENVIRONMENT) as process:
         process.stdout.readline()
@@ -256,11 +256,11 @@ def it_ends_when_nobody_reads_it(base):
 
 @test()
 def no_colour_where_none_is_wanted(base):
-    terminal = Terminal(Cluster(), NO_COLOR="1")
+    terminal = Terminal(Mocks(), NO_COLOR="1")
     text = terminal.read_until("PREFIX")
     expect(not re.search(r"\x1b\[[\d;]*m", text), repr(text))
     terminal.end(lambda t: os.write(t.screen, b"q"))
-    terminal = Terminal(Cluster(), TERM="dumb")
+    terminal = Terminal(Mocks(), TERM="dumb")
     text = terminal.read_until("PREFIX") + terminal.read_until("PREFIX")
     expect("\x1b" not in text, repr(text))
     terminal.end(lambda t: os.write(t.screen, b"\x03"))

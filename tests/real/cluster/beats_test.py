@@ -6,9 +6,10 @@ import contextlib
 import re
 import resource
 
-from harness import calls, group, h2, metrics, rig, tap
+from harness import calls, cluster, h2, metrics, rig, tap
+from harness.member import standalone
 from harness.ports import free_ports
-from harness.remote import Remote, Server
+from harness.remote import Remote
 from harness.tap import expect, expect_equal, test
 
 BEATS, EACH_SECOND = "/keelfspb.Mount/Beats", b"\x08\x01"
@@ -38,7 +39,7 @@ def next_beat(connection, stream):
 
 @test(limit=60)
 def a_connection_gets_one_stream_and_only_changes_have_content(base):
-    with contextlib.closing(Server(base)) as server:
+    with contextlib.closing(standalone(base)) as server:
         server.start()
         with contextlib.closing(h2.Connection(server.port)) as c:
             for request in b"", b"\x08\x3d", b"\x08", b"\x0a\x01x", b"\x08" + b"\xff" * 9 + b"\x01":
@@ -58,7 +59,7 @@ def a_member_asks_for_slack_only_beyond_a_thousand_mounts(base):
     resource.setrlimit(resource.RLIMIT_NOFILE, resource.getrlimit(resource.RLIMIT_NOFILE)[1:] * 2)
     if resource.getrlimit(resource.RLIMIT_NOFILE)[0] < 4096:
         raise tap.Skip("needs 4,096 open files")
-    with contextlib.closing(Server(base)) as server, contextlib.ExitStack() as stack:
+    with contextlib.closing(standalone(base)) as server, contextlib.ExitStack() as stack:
         def status_beside(count):
             others = [stack.enter_context(contextlib.closing(h2.Connection(server.port))) for _ in range(count)]
             return [next_beat(*pair) for pair in [(c, open_stream(c, EACH_SECOND)) for c in others]][-1]
@@ -70,7 +71,7 @@ def a_member_asks_for_slack_only_beyond_a_thousand_mounts(base):
 
 @test(limit=60)
 def beats_take_no_stream_that_a_request_needs(base):
-    with contextlib.closing(Server(base, arguments=["--max-concurrent-streams=2"])) as server:
+    with contextlib.closing(standalone(base, arguments=["--max-concurrent-streams=2"])) as server:
         server.start()
         with contextlib.closing(Remote(base, server.endpoint + ",127.0.0.1:%d" % free_ports(1)[0])) as mount:
             mount.start()
@@ -80,8 +81,8 @@ def beats_take_no_stream_that_a_request_needs(base):
 
 @test(limit=120)
 def an_idle_mount_sends_no_request_and_still_learns_of_a_new_member(base):
-    with group.Group(base) as g:
-        url = g.first().client_url
+    with cluster.Cluster(base, 0) as g:
+        url = g.first().url
         with contextlib.closing(Remote(base, url + ",127.0.0.1:%d" % free_ports(1)[0])) as mount:
             mount.start()
 

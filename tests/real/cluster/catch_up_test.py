@@ -12,7 +12,7 @@ import threading
 import urllib.error
 import urllib.request
 
-from harness import rig, served, tap
+from harness import cluster, rig, tap
 from harness.ports import free_ports
 from harness.tap import expect, expect_equal, test
 
@@ -71,13 +71,13 @@ def http(member, path, body=None, timeout=LIMIT):
 
 
 @contextlib.contextmanager
-def cluster(base):
+def two_of_three(base):
     """Three members behind relays, of which the third is not started."""
-    members = served.members_of(base, 3, ["--snapshot-catchup-entries=10"])
+    members = cluster.members_of(base, 3, ["--snapshot-catchup-entries=10"])
     for m, port in zip(members, free_ports(3)):
-        m.arguments[m.arguments.index("--listen-peer-urls") + 1] = "http://127.0.0.1:%d" % port
-        m.relay = Relay(int(m.own.rsplit(":", 1)[1]), port)
-    with served.Running(members[:2]) as running:
+        m.set_flag("--listen-peer-urls", "http://127.0.0.1:%d" % port)
+        m.relay = Relay(int(m.peer_url.rsplit(":", 1)[1]), port)
+    with cluster.running(members[:2]) as running:
         running.append(members[2])
         yield members
 
@@ -108,7 +108,7 @@ def expect_recovery(members):
 
 @test(limit=120)
 def a_new_member_answers_no_read_and_its_snapshot_survives_a_failed_connect(base):
-    with cluster(base) as members:
+    with two_of_three(base) as members:
         late = members[2]
         outgrow_log(members[:2])
         late.relay.is_open.clear()
@@ -126,7 +126,7 @@ def a_new_member_answers_no_read_and_its_snapshot_survives_a_failed_connect(base
 
 @test(limit=120)
 def a_member_far_behind_is_not_ready_and_its_lost_acknowledgements_are_repeated(base):
-    with cluster(base) as members:
+    with two_of_three(base) as members:
         late = members[2]
         late.start(LIMIT)
         late.kill()
@@ -144,7 +144,7 @@ def a_member_far_behind_is_not_ready_and_its_lost_acknowledgements_are_repeated(
 
 @test(limit=120)
 def a_start_with_other_read_leases_waits_for_the_earlier_ones(base):
-    with served.Running(served.members_of(base, 1)) as (member,):
+    with cluster.running(cluster.members_of(base, 1)) as (member,):
         for flags, waits in ([], False), (["--read-leases=false"], True), ([], False):
             member.kill()
             member.arguments += flags

@@ -6,7 +6,7 @@ import contextlib
 import re
 import time
 
-from harness import calls, cluster, group, rig, tap
+from harness import calls, cluster, rig, tap
 from harness.remote import Remote
 from harness.tap import expect, expect_equal, test
 
@@ -54,12 +54,12 @@ def a_frozen_leader_is_replaced_right_after_the_election_timeout_and_no_sooner(b
 
 @test(limit=120)
 def a_remote_mount_leaves_a_frozen_member_and_its_write_is_applied_once(base):
-    with group.Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         g.together(["n1", "n2", "n3"])
-        with contextlib.closing(Remote(base, ",".join(m.client_url for m in g.all), "r", "timeout=100s")) as mount:
+        with contextlib.closing(Remote(base, ",".join(m.url for m in g.all), "r", "timeout=100s")) as mount:
             mount.start()
             port = tap.wait_until(lambda: re.findall(r"connected to \S+:(\d+)", mount.output()), 20, "its member")[-1]
-            member, leader, _ = sorted(g.all, key=lambda m: m.client != int(port))
+            member, leader, _ = sorted(g.all, key=lambda m: m.port != int(port))
             g.led_by(leader)
             calls.put(mount.root + "/log", b"one\n")
             with open(mount.root + "/log", "ab", buffering=0) as log:

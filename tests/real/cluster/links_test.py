@@ -3,12 +3,12 @@
 """Connections between members that are slow, late or lose data. Each member is reached through a proxy that the test
 controls."""
 
-import os
 import socket
 import threading
 import time
 
 from harness import calls, cluster, rig, tap
+from harness.member import Member
 from harness.ports import free_ports
 from harness.tap import expect, test
 
@@ -60,30 +60,17 @@ class Proxy:
                 pass
 
 
-class Member(rig.Node):
-    """A member that the others reach through its proxy."""
+class Proxied(cluster.Cluster):
+    """Each member is behind a proxy. The test starts them."""
 
-    def __init__(self, base: str, number: int, ports: "list[int]", proxies: "list[int]") -> None:
-        self.name = "n%d" % number
-        everybody = ",".join("n%d=http://127.0.0.1:%d" % (n, port) for n, port in enumerate(proxies, 1))
-        super().__init__(base=os.path.join(base, self.name), mounts=("m",), mount_options=cluster.patient()[number], arguments=[
-            "--name", self.name, "--listen-client-urls", "", "--initial-cluster", everybody, "--initial-cluster-token", "test",
-            "--listen-peer-urls", "http://127.0.0.1:%d" % ports[number - 1],
-            "--initial-advertise-peer-urls", "http://127.0.0.1:%d" % proxies[number - 1]])
-        self.root = self.mounts[0]
-        self.is_stopped = False
-
-    def runs(self) -> bool:
-        return self.alive()
-
-
-class Group(cluster.Cluster):
     def __init__(self, base: str) -> None:
-        ports = free_ports(6)
-        self.proxies = [Proxy(port, to) for port, to in zip(ports[3:], ports[:3])]
-        self.members = [Member(base, n, ports[:3], ports[3:]) for n in (1, 2, 3)]
+        super().__init__(base, options=cluster.patient(), arguments=["--listen-client-urls", ""])
+        self.proxies = []
+        for m, hidden in zip(self.members, free_ports(3)):
+            m.set_flag("--listen-peer-urls", "http://127.0.0.1:%d" % hidden)
+            self.proxies.append(Proxy(m.peer_port, hidden))
 
-    def __enter__(self) -> "Group":
+    def __enter__(self) -> "Proxied":
         return self
 
     def proxy_of(self, member: Member) -> Proxy:
@@ -100,7 +87,7 @@ def took(call, *arguments) -> float:
 def members_that_start_together_do_not_wait_for_each_other(base):
     """Each member asks the others whether it has run before. Behind such a proxy, none got a response until it
     listened itself."""
-    with Group(base) as g:
+    with Proxied(base) as g:
         for what in "first", "later":
             seconds = g.start()
             tap.note("%s start: all ready after %.2f s" % (what, seconds))
@@ -112,7 +99,7 @@ def members_that_start_together_do_not_wait_for_each_other(base):
 @test(limit=90)
 def a_write_waits_for_the_way_to_the_leader(base):
     """A member receives from the leader, but its own connections are delayed."""
-    with Group(base) as g:
+    with Proxied(base) as g:
         late = g.members[2]
         g.start(g.members[:2])
         for p in g.proxies[:2]:
@@ -130,7 +117,7 @@ def a_write_waits_for_the_way_to_the_leader(base):
 @test(limit=120)
 def a_connection_that_lost_bytes_heals_with_what_was_on_it(base):
     """The rest of a frame never arrives, but heartbeats do."""
-    with Group(base) as g:
+    with Proxied(base) as g:
         g.start()
         for to_leader, value in ((True, b"a" * 50000), (False, b"b" * 50000)):
             leader, (follower, _) = g.followers()

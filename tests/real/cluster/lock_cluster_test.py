@@ -16,6 +16,7 @@ import time
 
 from harness import calls, cluster, rig, tap
 from harness.locks import WRITER, all_well, child, refused, wait_for_waiter
+from harness.member import Member
 from harness.tap import expect, expect_equal, test
 
 LEASE = 15  # seconds after which a dead member's locks are released, at the latest
@@ -262,7 +263,7 @@ def without_a_quorum_waiting_can_be_ended(base):
 
 @test(limit=60)
 def locking_needs_no_free_space(base):
-    node = rig.Node(base=base, mounts=("m",), arguments=["--quota-backend-bytes", str(16 << 20)])
+    node = Member(base=base, mounts=("m",), arguments=["--quota-backend-bytes", str(16 << 20)])
     node.start()
     try:
         root = node.mounts[0]

@@ -8,7 +8,7 @@ import subprocess
 import time
 
 from harness import ROOT, calls, cluster, rig, tap, waits
-from harness.group import TIMEOUT, Group, Member, etcdctl, id_of, listed
+from harness.membership import TIMEOUT, etcdctl, id_of, listed
 from harness.ports import free_ports
 from harness.tap import expect, expect_equal, test
 
@@ -24,7 +24,7 @@ def places(members, prefix):
 
 @test(limit=240, soak="40 s of load on five members")
 def a_cluster_grows_from_one_to_three_to_five_and_loses_its_first_node_under_load(base):
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         first = g.first()
         handles = cluster.write_for(6, places([first], "alone"))
         g.grow("n2")
@@ -32,28 +32,28 @@ def a_cluster_grows_from_one_to_three_to_five_and_loses_its_first_node_under_loa
         g.grow("n3")
         logs = cluster.logs_of(handles, 60)
         time.sleep(HEALTHY)
-        handles = cluster.write_for(14, places(g.now, "three"))
+        handles = cluster.write_for(14, places(g.members, "three"))
         g.grow("n4")
         time.sleep(HEALTHY)
         g.grow("n5")
         logs += cluster.logs_of(handles, 60)
         time.sleep(HEALTHY)
-        handles = cluster.write_for(6, places(g.now[1:], "five"))
+        handles = cluster.write_for(6, places(g.members[1:], "five"))
         time.sleep(1)
         g.remove(first)
         logs += cluster.logs_of(handles, 60)
         g.agree()
-        for m in g.now:
+        for m in g.members:
             cluster.expect_kept(m.root, logs)
             names = {line.split()[1] for line in calls.read(m.root + "/.keelfs/members").decode().splitlines()}
             expect_equal(names, {"n2", "n3", "n4", "n5"}, "members on " + m.name)
         tap.note("%d writes acknowledged, all there" % sum(len(log.acknowledged) for log in logs))
         # Again with everything restarted: the flags say less than the data.
-        for m in g.now:
+        for m in g.members:
             m.kill()
-        for m in g.now:
+        for m in g.members:
             m.spawn()
-        for m in g.now:
+        for m in g.members:
             m.wait_ready(30)
             cluster.expect_kept(m.root, logs)
         # The data of one that was removed is of no more use.
@@ -65,37 +65,34 @@ def a_cluster_grows_from_one_to_three_to_five_and_loses_its_first_node_under_loa
 @test(limit=60)
 def members_may_have_long_names(base):
     """etcd lists them in full. These differ only after the 128 bytes that 0.2.0 stores."""
-    with Group(base) as g:
-        g.all = g.now = [Member(base, "n%d" % n) for n in (1, 2)]
+    with cluster.Cluster(base, 0) as g:
+        g.all = g.members = [cluster.newcomer(base, "n%d" % n) for n in (1, 2)]
         names = ["x" + "\u00e9" * 126, "x" + "\u00e9" * 126 + "y" * 700]
-        for m, name in zip(g.now, names):
+        for m, name in zip(g.members, names):
             m.arguments += ["--name", name]
-            m.knows(",".join("%s=%s" % (one, other.peer_url) for one, other in zip(names, g.now)))
+            m.knows(",".join("%s=%s" % (one, other.peer_url) for one, other in zip(names, g.members)))
         for _ in range(2):
-            for m in g.now:
-                m.spawn()
-            for m in g.now:
-                m.wait_ready(30)
-            for m in g.now:
+            cluster.start_together(g.members)
+            for m in g.members:
                 tap.wait_until(lambda: set(listed([m])) == set(names), 20, "their names")
                 shown = calls.read(m.root + "/.keelfs/members").decode()
                 expect_equal({line.split()[1] for line in shown.splitlines()}, set(names), ".keelfs/members")
                 expect_equal(calls.revision(m.root), 1, "the revision")
-            for m in g.now:
+            for m in g.members:
                 m.kill()
 
 
 @test(limit=200)
 def a_leader_that_is_stopped_transfers_its_leadership_first(base):
     """No election timeout passes once there is a leader. A split vote at the start can take two."""
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         g.together(["n1", "n2", "n3"], ["--election-timeout", "50000"], 130)
-        first, second, third = g.now
+        first, second, third = g.members
         g.led_by(first)
         expect_equal(first.stop(), 0, "the exit status")
         expect("transferring the leadership" in first.output(), first.output())
         calls.put(second.root + "/written", b"1")
-        g.now = [second, third]
+        g.members = [second, third]
         g.led_by(second)
         third.freeze()  # connected, but it cannot take over
         expect_equal(second.stop(), 0, "the exit status without an heir")
@@ -104,7 +101,7 @@ def a_leader_that_is_stopped_transfers_its_leadership_first(base):
 
 @test(limit=60)
 def a_member_that_is_there_does_not_look_at_the_flags_of_a_first_start(base):
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         first = g.first()
         calls.put(first.root + "/kept", b"1")
         number = calls.attribute(first.root, "member_id")
@@ -124,15 +121,15 @@ def a_member_that_is_there_does_not_look_at_the_flags_of_a_first_start(base):
 @test(limit=120)
 def a_member_that_is_removed_while_it_sleeps_is_told_when_it_wakes(base):
     """Its connections have outlived the change, and no leader speaks to it."""
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         first = g.first()
         g.grow("n2")
         time.sleep(HEALTHY)
         late = g.grow("n3")
         time.sleep(HEALTHY)
-        number = id_of(g.now, "n3")
+        number = id_of(g.members, "n3")
         late.freeze()
-        expect("removed from cluster" in waits.eventually(lambda: etcdctl(g.now[:2], "member", "remove", number)),
+        expect("removed from cluster" in waits.eventually(lambda: etcdctl(g.members[:2], "member", "remove", number)),
                "the removal")
         calls.put(first.root + "/k", b"1")
         late.thaw()
@@ -141,29 +138,29 @@ def a_member_that_is_removed_while_it_sleeps_is_told_when_it_wakes(base):
         tap.note("it ended %.2f s after it woke" % (time.monotonic() - woke))
         expect("removed from the cluster" in late.output(), late.output()[-1500:])
         late.reap()
-        g.now.remove(late)
+        g.members.remove(late)
         g.agree()
 
 
 @test(limit=120)
 def a_learner_reads_and_is_promoted_when_it_is_in_sync(base):
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         first = g.first()
         calls.put(first.root + "/before", b"1")
-        late = Member(g.base, "n2", "existing", g.now)
+        late = cluster.newcomer(g.base, "n2", "existing", g.members)
         g.all.append(late)
-        etcdctl(g.now, "member", "add", "n2", "--learner", "--peer-urls=" + late.peer_url)
-        number = "%x" % listed(g.now)[late.peer_url]["ID"]
-        said = etcdctl(g.now, "member", "promote", number, ok=False)
+        etcdctl(g.members, "member", "add", "n2", "--learner", "--peer-urls=" + late.peer_url)
+        number = "%x" % listed(g.members)[late.peer_url]["ID"]
+        said = etcdctl(g.members, "member", "promote", number, ok=False)
         expect("can only promote a learner member which is in sync with leader" in said, said)
         third = free_ports(1)[0]
-        said = etcdctl(g.now, "member", "add", "n3", "--learner", "--peer-urls=http://127.0.0.1:%d" % third, ok=False)
+        said = etcdctl(g.members, "member", "add", "n3", "--learner", "--peer-urls=http://127.0.0.1:%d" % third, ok=False)
         expect("too many learner members in cluster" in said, said)
         time.sleep(1.1)  # ids are made of URLs and the second
-        said = etcdctl(g.now, "member", "add", "n3", "--peer-urls=" + late.peer_url, ok=False)
+        said = etcdctl(g.members, "member", "add", "n3", "--peer-urls=" + late.peer_url, ok=False)
         expect("Peer URLs already exists" in said, said)
         late.start(30)
-        g.now.append(late)
+        g.members.append(late)
         tap.wait_until(lambda: "n2" in listed([first]), 20, "the learner to say its name")
         # Writes of the one member do not wait for the learner, which sees them all.
         calls.put(first.root + "/after", b"2")
@@ -200,7 +197,7 @@ def a_wiped_node_cannot_come_back_as_itself_but_as_a_new_member(base):
 def a_member_moves_to_another_address(base):
     """The others must find it where `member update` says, without a restart of
     theirs."""
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         first = g.first()
         second = g.grow("n2")
         time.sleep(HEALTHY)
@@ -208,15 +205,15 @@ def a_member_moves_to_another_address(base):
         calls.put(first.root + "/before", b"1")
         g.agree()
         for mover in (second, first):
-            number = id_of(g.now, mover.name)
+            number = id_of(g.members, mover.name)
             old, port = mover.peer_url, free_ports(1)[0]
             new = "http://127.0.0.1:%d" % port
-            rest = [m for m in g.now if m is not mover]
+            rest = [m for m in g.members if m is not mover]
             tap.wait_until(lambda: "updated in cluster" in etcdctl(
-                g.now, "member", "update", number, "--peer-urls=" + new, ok=False), 20, "the update")
+                g.members, "member", "update", number, "--peer-urls=" + new, ok=False), 20, "the update")
             mover.stop()
             calls.put(rest[0].root + "/meanwhile", b"2")
-            mover.peer, mover.peer_url = port, new
+            mover.peer_url = new
             mover.arguments = [a.replace(old, new) for a in mover.arguments]
             mover.start(30)
             expect_equal(listed(rest)[mover.name]["peerURLs"], [new], "where it is")
@@ -228,14 +225,14 @@ def a_member_moves_to_another_address(base):
 
 @test(limit=120)
 def the_last_one_left_goes_on_alone_when_it_is_forced_to(base):
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         first = g.first()
         g.grow("n2")
         time.sleep(HEALTHY)
         g.grow("n3")
         calls.put(first.root + "/kept", b"1")
         g.agree()
-        for m in g.now:
+        for m in g.members:
             m.kill()
         first.arguments.append("--force-new-cluster")
         first.start(30)
@@ -247,9 +244,9 @@ def the_last_one_left_goes_on_alone_when_it_is_forced_to(base):
         first.start(30)
         expect_equal(calls.read(first.root + "/alone"), b"2", "after a restart without the flag")
         expect_equal(set(listed([first])), {"n1"}, "members")
-        given_up, g.now = g.now[1:], [first]
+        given_up, g.members = g.members[1:], [first]
         g.grow("n4")
-        expect_equal(calls.read(g.now[1].root + "/kept"), b"1", "on the new member")
+        expect_equal(calls.read(g.members[1].root + "/kept"), b"1", "on the new member")
         # Those who were given up are told when they come back, and stop.
         given_up[0].spawn()
         tap.wait_until(lambda: not given_up[0].alive(), 20, "one that was given up to stop")
@@ -271,13 +268,13 @@ def change_byte(folder, text):
 @test(limit=120)
 def the_last_one_left_goes_on_alone_with_a_damaged_log(base):
     """What it lost nobody else can give back: it must not wait for that."""
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         first = g.first()
         g.grow("n2")
         for name, value in (("kept", b"1"), ("more", b"2"), ("damaged", b"needle"), ("behind", b"3")):
             calls.put("%s/%s" % (first.root, name), value)
         g.agree()
-        for m in g.now:
+        for m in g.members:
             m.kill()
         change_byte(first.data + "/wal", b"needle")
         first.arguments.append("--force-new-cluster")
@@ -294,7 +291,7 @@ def the_last_one_left_goes_on_alone_with_a_damaged_log(base):
 def change(member, *flags, ok=True):
     """`keelfs member change`: several at once."""
     def attempt():
-        done = subprocess.run([rig.keelfs(), "member", "change", "--endpoints", member.client_url, TIMEOUT, *flags],
+        done = subprocess.run([rig.keelfs(), "member", "change", "--endpoints", member.url, TIMEOUT, *flags],
                               capture_output=True, text=True)
         expect(not ok or "unhealthy cluster" not in done.stderr, done.stderr)
         return done
@@ -315,12 +312,12 @@ def expect_refused(member, flags, words):
 def several_members_are_replaced_at_once_or_none_is(base):
     """One after the other the cluster would be at times of four, with a quorum of
     three; at once it goes from five old ones to three old and two new ones."""
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         g.together(["n1", "n2", "n3", "n4", "n5"])
         time.sleep(HEALTHY)
-        first, second, third = g.now[:3]
+        first, second, third = g.members[:3]
         g.led_by(first)
-        old = listed(g.now)
+        old = listed(g.members)
         # What cannot be made whole is not made at all, whoever is asked.
         for flags, words in ((["--remove", "%x" % old["n2"]["ID"], "--remove", "77"], "member not found"),
                              (["--add", "n6=" + third.peer_url, "--remove", "%x" % old["n2"]["ID"]], "already exists")):
@@ -329,9 +326,9 @@ def several_members_are_replaced_at_once_or_none_is(base):
         expect_refused(third, [*everybody, "--add=n6=http://127.0.0.1:%d" % free_ports(1)[0]],
                        "not enough started members")
         expect_equal(change(third, "--remove", "nobody", ok=False)[:2], "2:", "an id that is none")
-        expect_equal(listed(g.now), old, "the members after refusals")
-        writers = cluster.Writers(places(g.now[2:], "meanwhile")).wait()
-        comers = [Member(base, name, "existing", [], ()) for name in ("n6", "n7")]
+        expect_equal(listed(g.members), old, "the members after refusals")
+        writers = cluster.Writers(places(g.members[2:], "meanwhile")).wait()
+        comers = [cluster.newcomer(base, name, "existing", [], ()) for name in ("n6", "n7")]
         g.all = g.all + comers
         said = change(third, *["--add=%s=%s" % (m.name, m.peer_url) for m in comers],
                       "--remove=%x" % old["n1"]["ID"], "--remove=%x" % old["n2"]["ID"])
@@ -344,28 +341,28 @@ def several_members_are_replaced_at_once_or_none_is(base):
         for m in comers:
             m.knows(told)
             m.start(30)
-        g.now = g.now[2:] + comers
+        g.members = g.members[2:] + comers
         logs = writers.wait(soak_seconds=12).stop()
         g.agree()
-        for m in g.now:
+        for m in g.members:
             cluster.expect_kept(m.root, logs)
         slowest = max(log.slowest for log in logs)
         tap.note("%d writes acknowledged, all there; the slowest took %.2f s" % (
             sum(len(log.acknowledged) for log in logs), slowest))
         # The leader was among those removed: it handed the leadership on.
         tap.expect_timely(slowest < cluster.ELECTION * tap.SLOW, "a write waited %.2f s, as for an election" % slowest)
-        tap.wait_until(lambda: set(listed(g.now)) == {"n3", "n4", "n5", "n6", "n7"}, 20, "their names")
+        tap.wait_until(lambda: set(listed(g.members)) == {"n3", "n4", "n5", "n6", "n7"}, 20, "their names")
         # A learner takes a voter's place in one step.
         time.sleep(HEALTHY)
         g.grow("n8", learner=True)
-        now = listed(g.now[:-1])
-        leaver = g.now[0]
-        tap.wait_until(lambda: change(g.now[1], "--promote=%x" % now["n8"]["ID"], "--remove=%x" % now["n3"]["ID"],
+        now = listed(g.members[:-1])
+        leaver = g.members[0]
+        tap.wait_until(lambda: change(g.members[1], "--promote=%x" % now["n8"]["ID"], "--remove=%x" % now["n3"]["ID"],
                                       ok=False).startswith("0:"), 30, "the promotion", pause=0.2)
         tap.wait_until(lambda: not leaver.alive(), 20, "n3 to stop")
         leaver.reap()
-        g.now = g.now[1:]
-        found = listed(g.now[:-1])  # the learner may not have heard yet that it is none
+        g.members = g.members[1:]
+        found = listed(g.members[:-1])  # the learner may not have heard yet that it is none
         expect_equal((set(found), any(m.get("isLearner") for m in found.values())),
                      ({"n4", "n5", "n6", "n7", "n8"}, False), "members in the end")
         g.agree()
@@ -373,16 +370,16 @@ def several_members_are_replaced_at_once_or_none_is(base):
 
 @test(limit=120)
 def leadership_moves_where_etcdctl_says(base):
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         first = g.first()
         g.grow("n2")
-        number = id_of(g.now, "n2")
+        number = id_of(g.members, "n2")
         g.led_by(first)
-        said = etcdctl([g.now[1]], "move-leader", number, ok=False)
+        said = etcdctl([g.members[1]], "move-leader", number, ok=False)
         expect("no leader endpoint" in said or "not leader" in said, said)
         etcdctl([first], "move-leader", number)
         tap.wait_until(lambda: calls.attribute(first.root, "leader") == calls.attribute(
-            g.now[1].root, "member_id"), 10, "the new leader")
+            g.members[1].root, "member_id"), 10, "the new leader")
 
 
 @test(limit=300, soak="a long demonstration under load")

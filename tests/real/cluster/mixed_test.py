@@ -17,7 +17,7 @@ import time
 
 from harness import calls, cluster, etcdctl, h2, joined, release, rig, tap
 from harness.handover import hand_over
-from harness.ports import free_ports
+from harness.member import Member
 from harness.tap import expect, expect_equal, test
 
 NEEDS = ("etcdctl", "flock")
@@ -77,7 +77,7 @@ class Mixed(cluster.Cluster):
     def etcdctl(self, *words: str, at: list = ()) -> str:
         return etcdctl.run(",".join(m.endpoint for m in at or self.members if m.runs()), *words)
 
-    def led_by(self, m: cluster.Member) -> None:
+    def led_by(self, m: Member) -> None:
         if self.leader(60) is not m:
             self.etcdctl("move-leader", calls.attribute(m.root, "member_id"))
             tap.wait_until(lambda: self.leader_now() is m, 60, "%s to lead" % m.name)
@@ -85,7 +85,7 @@ class Mixed(cluster.Cluster):
     def state_hashes(self) -> list:
         """Maintenance.Hash, which unlike HashKV covers times, inodes, attributes and directories."""
         hashes = []
-        for m in filter(cluster.Member.runs, self.members):
+        for m in filter(Member.runs, self.members):
             link = h2.Connection(m.port).greet()
             with contextlib.closing(link.socket):
                 answer = link.unary("/etcdserverpb.Maintenance/Hash", b"")[5:]
@@ -117,7 +117,7 @@ class Mixed(cluster.Cluster):
         for m in self.members:
             cluster.expect_kept(m.root, self.logs)
 
-    def restart(self, m: cluster.Member, binary: str) -> None:
+    def restart(self, m: Member, binary: str) -> None:
         expect_equal(m.stop(60), 0, "exit status of " + m.name)
         m.binary = binary
         m.start(60)
@@ -372,10 +372,8 @@ def the_previous_release_restores_a_snapshot_file_of_a_mixed_cluster(base):
         names = sorted(os.listdir(new.root + "/saved-moved"))
         c.etcdctl("snapshot", "save", file, at=[new])
         c.stop()
-    node = cluster.Member(os.path.join(base, "restored"), 1, free_ports(1),
-                          ["--listen-client-urls", "http://127.0.0.1:0", "--advertise-client-urls", "http://127.0.0.1:1"])
-    node.binary = old
-    url = node.arguments[node.arguments.index("--listen-peer-urls") + 1]
+    node = cluster.member(os.path.join(base, "restored"), "n1", binary=old).serve_clients()
+    url = node.peer_url
     done = subprocess.run([old, "snapshot", "restore", file, "--data-dir", node.data, "--name", "n1",
                            "--initial-cluster", "n1=" + url, "--initial-advertise-peer-urls", url],
                           capture_output=True, text=True)
@@ -386,7 +384,7 @@ def the_previous_release_restores_a_snapshot_file_of_a_mixed_cluster(base):
         expect_equal(node.stop(60), 0, "exit status")
 
 
-def warnings(m: cluster.Member, words: str) -> list:
+def warnings(m: Member, words: str) -> list:
     return [line for line in m.output().splitlines() if words in line and "warn" in line.lower()]
 
 

@@ -7,8 +7,8 @@ import shutil
 import socket
 import subprocess
 
-from harness import calls, release, rig, tap, waits
-from harness.group import Group, Member, etcdctl, id_of
+from harness import calls, cluster, release, rig, tap, waits
+from harness.membership import etcdctl, id_of
 from harness.served import keelfs
 from harness.tap import expect, expect_equal, test
 
@@ -28,7 +28,7 @@ def grow(g, learner=False):
 
 def copy_of(g, source, *arguments):
     """Returns a member at other addresses, with a copy of a stopped member's data."""
-    m = Member(g.base, "copy", arguments=arguments)
+    m = cluster.newcomer(g.base, "copy", arguments=arguments)
     g.all.append(m)
     shutil.copytree(source.data, m.data)
     return m
@@ -48,7 +48,7 @@ def expect_contradicted(m):
 
 @test(limit=120)
 def an_emptied_first_member_stops_for_good_and_keeps_its_writes(base):
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         first = g.first()
         second = grow(g)
         second.kill()
@@ -69,7 +69,7 @@ def an_emptied_first_member_stops_for_good_and_keeps_its_writes(base):
 def a_first_member_that_is_reset_to_when_it_was_alone_stops(base):
     """Even if the cluster began with --force-new-cluster."""
     for name, arguments in (("plain", []), ("forced", [FORCE])):
-        with Group(os.path.join(base, name)) as g:
+        with cluster.Cluster(os.path.join(base, name), 0) as g:
             first = g.first(arguments=arguments)
             first.stop()
             first.arguments = [a for a in first.arguments if a != FORCE]
@@ -84,7 +84,7 @@ def a_first_member_that_is_reset_to_when_it_was_alone_stops(base):
 
 @test(limit=120, soak="waits for an election timeout")
 def a_member_that_is_reset_to_before_a_promotion_stops(base):
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         first = g.first()
         second = grow(g, learner=True)
         first.stop()
@@ -101,7 +101,7 @@ def a_member_that_is_reset_to_before_a_promotion_stops(base):
 
 @test(limit=120)
 def former_members_do_not_stop_a_restored_member(base):
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         first = g.first()
         etcdctl([first], "put", "k", "saved")
         etcdctl([first], "snapshot", "save", base + "/saved.db")
@@ -121,7 +121,7 @@ def former_members_do_not_stop_a_restored_member(base):
 @test(limit=600, soak=release.IN_SOAK)
 def an_upgrade_tells_a_restored_member_from_an_emptied_one(base):
     old = release.build("0.5.0")
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         first = g.first()
         etcdctl([first], "snapshot", "save", base + "/saved.db")
         grow(g)
@@ -147,7 +147,7 @@ def an_upgrade_tells_a_restored_member_from_an_emptied_one(base):
 
 @test(limit=120)
 def a_member_that_was_removed_by_force_exits(base):
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         first = g.first()
         second = grow(g)
         second.kill()
@@ -163,13 +163,13 @@ def a_member_that_was_removed_by_force_exits(base):
 @test(limit=120)
 def a_member_that_joins_a_test_copy_does_not_stop_the_source(base):
     """The copy's member list has the source's peer URL, as after a forced start without peer URLs."""
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         source = g.first()
         source.stop()
         copy = copy_of(g, source, FORCE)
         copy.start(30)
         etcdctl([copy], "member", "update", id_of([copy], "copy"), "--peer-urls", source.peer_url)
-        added = Member(base, "n2", "existing", [copy])
+        added = cluster.newcomer(base, "n2", "existing", [copy])
         g.all.append(added)
         etcdctl([copy], "member", "add", "n2", "--learner", "--peer-urls", added.peer_url)
         added.spawn()
@@ -181,20 +181,20 @@ def a_member_that_joins_a_test_copy_does_not_stop_the_source(base):
 
 @test(limit=60)
 def a_single_member_starts_although_its_peer_port_is_taken(base):
-    with Group(base) as g:
-        m = Member(base, "n1")
+    with cluster.Cluster(base, 0) as g:
+        m = cluster.newcomer(base, "n1")
         g.all.append(m)
-        with socket.create_server(("127.0.0.1", m.peer)):
+        with socket.create_server(("127.0.0.1", m.peer_port)):
             m.start(30)
             expect("cannot open the peer port" in m.output(), m.output())
             expect_equal(calls.read(m.root + "/.keelfs/health"), b"ok\n", "its health")
-        g.now = [m]
+        g.members = [m]
         g.grow("n2")
 
 
 @test(limit=120, soak="waits for the second warning, 10 s after the first")
 def a_clone_does_not_flood_the_log(base):
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         g.first()
         second = grow(g, learner=True)
         second.stop()

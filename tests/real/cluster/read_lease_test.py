@@ -10,7 +10,7 @@ import signal
 import threading
 import time
 
-from harness import h2, metrics, release, rig, served, tap
+from harness import cluster, h2, metrics, release, rig, served, tap
 from harness.tap import expect, expect_equal, test
 
 READS = 200
@@ -40,14 +40,14 @@ class Client:
 
 def members_with(base, *flags):
     """One member for each list of flags."""
-    members = served.members_of(base, len(flags))
+    members = cluster.members_of(base, len(flags))
     for member, own in zip(members, flags):
         member.arguments = [*member.arguments, *own]
     return members
 
 
-def cluster(base):
-    return served.Running(served.members_of(base, 3))
+def three_members(base):
+    return cluster.running(cluster.members_of(base, 3))
 
 
 def roles(members):
@@ -93,7 +93,7 @@ class Writer(threading.Thread):
 @test(limit=120)
 def every_member_answers_reads_itself(base):
     """Each member also shows at once what was written through any other."""
-    with cluster(base) as members:
+    with three_members(base) as members:
         clients = [Client(m) for m in members]
         clients[0].put(0)
         for m in members:
@@ -117,7 +117,7 @@ def nobody_answers_by_a_lease_beside_one_who_counts_otherwise(base):
                         ("slow", ["--heartbeat-interval=200", "--election-timeout=2000"])):
         os.mkdir(os.path.join(base, name))
         members = members_with(os.path.join(base, name), [], [], flags)
-        with served.Running(members):
+        with cluster.running(members):
             clients = [Client(m) for m in members]
             clients[0].put(7)
             end = time.monotonic() + 2
@@ -129,20 +129,21 @@ def nobody_answers_by_a_lease_beside_one_who_counts_otherwise(base):
 @test(limit=120, needs=("etcdctl",))
 def members_that_join_or_are_restored_have_them_too(base):
     saved = os.path.join(base, "saved")
-    first, second = served.members_of(base, 2)
-    first.arguments += ["--initial-cluster", "n1=" + first.own]
+    first, second = cluster.members_of(base, 2)
+    first.arguments += ["--initial-cluster", "n1=" + first.peer_url]
     second.arguments += ["--initial-cluster-state", "existing"]
-    with served.Running([first]), contextlib.closing(second):
+    with cluster.running([first]), contextlib.closing(second):
         Client(first).put(1)
-        served.ctl(first, "member", "add", "n2", "--peer-urls", second.own)
+        served.ctl(first, "member", "add", "n2", "--peer-urls", second.peer_url)
         second.start(30)
         warm([Client(second)], second)
         served.ctl(second, "snapshot", "save", saved)
-    restored, = served.members_of(os.path.join(base, "restored"), 1)
+    restored, = cluster.members_of(os.path.join(base, "restored"), 1)
     code, _, errors = served.keelfs("snapshot", "restore", saved, "--data-dir", restored.data, "--name", "n1",
-                                    "--initial-cluster", restored.initial, "--initial-advertise-peer-urls", restored.own)
+                                    "--initial-cluster", restored.initial_cluster,
+                                    "--initial-advertise-peer-urls", restored.peer_url)
     expect_equal(code, 0, "snapshot restore: " + errors)
-    with served.Running([restored]):
+    with cluster.running([restored]):
         warm([Client(restored)], restored)
 
 
@@ -150,7 +151,7 @@ def members_that_join_or_are_restored_have_them_too(base):
 def a_cluster_of_the_second_release_has_them_only_with_the_flag(base):
     """Each member has another spelling of the flag."""
     old = release.build("0.2.0")
-    members = served.members_of(base, 3)
+    members = cluster.members_of(base, 3)
     for m in members:
         m.binary = old
 
@@ -158,11 +159,8 @@ def a_cluster_of_the_second_release_has_them_only_with_the_flag(base):
         for m, own in zip(members, flags):
             m.kill()
             m.binary, m.arguments = None, [*m.arguments, *own]
-        for m in members:
-            m.spawn()
-        for m in members:
-            m.wait_ready(30)
-    with served.Running(members):
+        cluster.start_together(members)
+    with cluster.running(members):
         restart([], [], [])
         Client(members[0]).put(1)
         expect(not any("keelfs_read_lease_held" in metrics.samples(m.url) for m in members), "the upgrade turned them on")
@@ -173,7 +171,7 @@ def a_cluster_of_the_second_release_has_them_only_with_the_flag(base):
 
 @test(limit=120)
 def writes_wait_shortly_for_a_member_that_was_killed(base):
-    with cluster(base) as members:
+    with three_members(base) as members:
         leader, (victim, _) = roles(members)
         writer = Writer(leader)
         reader = Client(victim)
@@ -190,7 +188,7 @@ def writes_wait_shortly_for_a_member_that_was_killed(base):
 def who_slept_shows_nothing_old(base):
     """The steps: SIGSTOP, a write that waits until the lease expires, a read on a connection opened earlier, and
     SIGCONT."""
-    with cluster(base) as members:
+    with three_members(base) as members:
         leader, (sleeper, _) = roles(members)
         writer, reader = Client(leader), Client(sleeper)
         for number in range(3 if tap.SOAK else 1):  # a member that delayed writes gets no lease for some seconds
@@ -211,7 +209,7 @@ def who_slept_shows_nothing_old(base):
 def writes_do_not_wait_for_a_member_that_stops(base):
     """A stopping member returns its lease. A busy machine may delay a write, so only one of several stops must cost
     less than the shortest remainder of a lease."""
-    with cluster(base) as members:
+    with three_members(base) as members:
         leader, (goes, _) = roles(members)
         pauses = []
         while not pauses or pauses[-1] > 0.15:

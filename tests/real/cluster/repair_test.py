@@ -14,8 +14,8 @@ import time
 import urllib.error
 import urllib.request
 
-from harness import ROOT, calls, rig, served, tap, waits
-from harness.group import Group, Member, etcdctl
+from harness import ROOT, calls, cluster, rig, served, tap, waits
+from harness.membership import etcdctl
 from harness.tap import expect, expect_equal, test
 
 VALUE = b"precious-value"
@@ -52,7 +52,7 @@ def flush(m):
 
 def fetch(m, path):
     try:
-        with urllib.request.urlopen(m.client_url + path, timeout=20 * tap.SLOW) as response:
+        with urllib.request.urlopen(m.url + path, timeout=20 * tap.SLOW) as response:
             return response.status, response.read().decode()
     except urllib.error.HTTPError as error:
         return error.code, error.read().decode()
@@ -72,13 +72,13 @@ def await_repair(m, limit=30):
 def three_with_a_value(g, arguments=()):
     """Returns when the members have recorded each other, and have the value in their files."""
     g.together(["n1", "n2", "n3"], arguments)
-    calls.put(g.now[0].root + "/victim", VALUE)
-    calls.put(g.now[0].root + "/z-intact", b"intact")
+    calls.put(g.members[0].root + "/victim", VALUE)
+    calls.put(g.members[0].root + "/z-intact", b"intact")
     g.agree()
-    for m in g.now:
+    for m in g.members:
         flush(m)
         tap.wait_until(lambda: os.path.getsize(store_of(m, "directories")) == 28 + 2 * 16, 20, "the record")
-    return g.now
+    return g.members
 
 
 def three_after_the_first_comparison(g):
@@ -92,7 +92,7 @@ def three_after_the_first_comparison(g):
 
 @test(limit=90)
 def an_emptied_member_that_starts_first_helps_to_elect_nobody(base):
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         complete, emptied, lagging = three_with_a_value(g)
         lagging.kill()
         calls.put(complete.root + "/victim", b"acknowledged")
@@ -113,7 +113,7 @@ def an_emptied_member_that_starts_first_helps_to_elect_nobody(base):
 
 @test(limit=90)
 def a_moved_directory_and_one_with_a_damaged_id_are_accepted(base):
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         _, moved, damaged = three_with_a_value(g)
         moved.kill()
         moved.data = shutil.copytree(moved.data, os.path.join(base, "elsewhere"))
@@ -130,7 +130,7 @@ def a_moved_directory_and_one_with_a_damaged_id_are_accepted(base):
 
 @test(limit=90)
 def a_leader_that_reads_a_damaged_value_steps_down_and_repairs_itself(base):
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         m, other, _ = three_after_the_first_comparison(g)
         g.led_by(m)
         flip(m, VALUE)
@@ -150,7 +150,7 @@ def a_leader_that_reads_a_damaged_value_steps_down_and_repairs_itself(base):
 @test(limit=90)
 def a_member_that_cannot_apply_a_write_goes_on_acknowledging(base):
     """The third member is down, so every write needs the damaged one."""
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         leader, m, third = three_after_the_first_comparison(g)
         g.led_by(leader)
         third.kill()
@@ -164,7 +164,7 @@ def a_member_that_cannot_apply_a_write_goes_on_acknowledging(base):
 
 @test(limit=90)
 def damaged_history_that_nobody_reads_is_found(base):
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         m = three_with_a_value(g)[1]
         calls.put(m.root + "/old", b"only-in-the-history")
         calls.put(m.root + "/old", b"new")
@@ -176,7 +176,7 @@ def damaged_history_that_nobody_reads_is_found(base):
 
 @test(limit=120)
 def a_store_that_cannot_be_opened_is_replaced_and_its_member_votes_meanwhile(base):
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         other, m, third = three_with_a_value(g)
         for one in (third, m, other):
             one.stop()
@@ -193,7 +193,7 @@ def a_store_that_cannot_be_opened_is_replaced_and_its_member_votes_meanwhile(bas
 
 @test(limit=120)
 def stores_that_all_members_set_aside_stay_and_can_be_put_back(base):
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         members = three_with_a_value(g)
         for m in members:
             m.stop()
@@ -217,7 +217,7 @@ def stores_that_all_members_set_aside_stay_and_can_be_put_back(base):
 def wals_that_all_members_judge_damaged_stay_and_can_be_put_back(base):
     manual = calls.read(ROOT + "/docs/operations/TROUBLESHOOTING.md")
     put_back, = (line for line in manual.decode().splitlines() if "mv wal/damaged" in line)
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         members = three_with_a_value(g)
         for m in members:
             m.freeze()
@@ -256,7 +256,7 @@ def an_unsupported_lmdb_is_refused_before_any_file_changes(base):
     subprocess.run(["cc", "-shared", "-fPIC", "-o", base + "/lmdb.so", "-x", "c", "-"], check=True,
                    input=b"char *mdb_version(int *a, int *b, int *c) { *a = 1; *b = *c = 0; return 0; }")
     environment = dict(os.environ, LD_PRELOAD=base + "/lmdb.so", ASAN_OPTIONS="verify_asan_link_order=0:detect_leaks=0")
-    done = subprocess.run([rig.keelfs(), "server", "--data-dir", base + "/data", *Member(base, "n1").arguments],
+    done = subprocess.run([rig.keelfs(), "server", "--data-dir", base + "/data", *cluster.newcomer(base, "n1").arguments],
                           env=environment, capture_output=True, text=True, timeout=30 * tap.SLOW)
     expect(done.returncode == 1 and "install LMDB 0.9" in done.stderr, done.stderr)
     expect(not os.path.exists(base + "/data"), "the data directory was created")
@@ -264,7 +264,7 @@ def an_unsupported_lmdb_is_refused_before_any_file_changes(base):
 
 @test(limit=90)
 def damage_that_ends_the_process_is_repaired_at_the_next_start(base):
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         m = three_with_a_value(g)[1]
         with open(store_of(m), "r+b", buffering=0) as f:
             for at in places(m, VALUE):  # a branch page with one child, which LMDB asserts against
@@ -280,7 +280,7 @@ def damage_that_ends_the_process_is_repaired_at_the_next_start(base):
             row, = struct.unpack("<H", os.pread(f.fileno(), 2, root * PAGE + 16))
             os.pwrite(f.fileno(), b"\4", root * PAGE + row + 4)  # with this flag, LMDB follows a null pointer
         calls.errno_of(calls.put, m.root + "/other", b"2")
-        served.keelfs("endpoint", "hashkv", "--endpoints", m.client_url)
+        served.keelfs("endpoint", "hashkv", "--endpoints", m.url)
         tap.wait_until(lambda: not m.alive() or m.output().count("the store is repaired") == 2, 30, "the flush")
         if not m.alive():  # otherwise the background check came first
             expect_equal(m.reap(), 1, "the exit status")
@@ -292,7 +292,7 @@ def damage_that_ends_the_process_is_repaired_at_the_next_start(base):
 
 @test(limit=90)
 def members_that_are_all_damaged_go_on_writing(base):
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         members = three_with_a_value(g)
         for m in members:
             m.stop()
@@ -311,7 +311,7 @@ def members_that_are_all_damaged_go_on_writing(base):
 
 @test(limit=60)
 def a_single_damaged_member_is_unready_and_serves_what_is_intact(base):
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         m = g.first()
         for name, value in (("a", b"intact"), ("victim", VALUE), ("y", b"1"), ("z", b"1")):
             calls.put(m.root + "/" + name, value)
@@ -324,7 +324,7 @@ def a_single_damaged_member_is_unready_and_serves_what_is_intact(base):
         expect_equal(fetch(m, "/livez")[0], 200, "/livez")
         expect("store is damaged" in json.loads(fetch(m, "/health")[1])["reason"], "/health")
         expect("\nkeelfs_store_damaged 1\n" in fetch(m, "/metrics")[1], "the metric")
-        code, out, err = served.keelfs("endpoint", "health", "--endpoints", m.client_url)
+        code, out, err = served.keelfs("endpoint", "health", "--endpoints", m.url)
         expect(code != 0 and "store is damaged" in out + err, out + err)
         etcdctl([m], "put", "/b", "1")
         # This write has to read the damaged value. The member then refuses writes, but stays up.
@@ -339,18 +339,18 @@ def a_single_damaged_member_is_unready_and_serves_what_is_intact(base):
 
 def restored(base, histories, arguments=()):
     """Members that begin at the same log entry, each with the commands of its history applied."""
-    members = served.members_of(os.path.join(base, "restored"), len(histories), arguments)
+    members = cluster.members_of(os.path.join(base, "restored"), len(histories), arguments)
     files = {}
     for m, history in zip(members, histories):
         if history not in files:
             files[history] = os.path.join(base, m.name + ".db")
-            with served.Running(served.members_of(os.path.join(base, m.name), 1)) as (one,):
+            with cluster.running(cluster.members_of(os.path.join(base, m.name), 1)) as (one,):
                 for command in history:
                     served.ctl(one, *command.split())
                 expect_equal(served.keelfs("snapshot", "save", files[history], "--endpoints", one.url)[0], 0, "save")
         code, _, err = served.keelfs("snapshot", "restore", files[history], "--data-dir", m.data, "--name", m.name,
-                                     "--initial-cluster", m.initial, "--initial-cluster-token", "test",
-                                     "--initial-advertise-peer-urls", m.own)
+                                     "--initial-cluster", m.initial_cluster, "--initial-cluster-token", "test",
+                                     "--initial-advertise-peer-urls", m.peer_url)
         expect_equal(code, 0, "restore: %s" % err)
     return members
 
@@ -365,7 +365,7 @@ def await_alarm(good, bad):
 def a_member_that_rejoins_with_a_write_of_its_own_is_found_and_never_repaired(base):
     """At the majority's newest revision, the empty one, all have the same keys."""
     *majority, minority = restored(base, [("del a",), ("del a",), ("put a the-only-copy",)])
-    with served.Running(majority), served.Running([minority]):
+    with cluster.running(majority), cluster.running([minority]):
         await_alarm(majority[0], minority)
         flip(minority, b"the-only-copy")
         served.ctl(minority, "endpoint", "hashkv", check=False)
@@ -378,7 +378,7 @@ def a_member_that_rejoins_with_a_write_of_its_own_is_found_and_never_repaired(ba
 def a_member_that_lacks_a_write_is_found_while_another_is_down(base):
     right, wrong = ("put a 1",), ("del a",)
     members = restored(base, [right, right, right, wrong, right])
-    with served.Running(members[:3]), served.Running(members[3:4]):
+    with cluster.running(members[:3]), cluster.running(members[3:4]):
         await_alarm(members[0], members[3])
 
 
@@ -386,11 +386,11 @@ def a_member_that_lacks_a_write_is_found_while_another_is_down(base):
 def a_snapshot_does_not_replace_a_write_that_only_the_lagging_member_has(base):
     *majority, minority = restored(base, [("put a 1",), ("put a 1",), ("put a the-only-copy",)],
                                    ["--snapshot-catchup-entries", "1"])
-    with served.Running(majority), contextlib.closing(minority):
+    with cluster.running(majority), contextlib.closing(minority):
         served.ctl(majority[0], "put", "b", "1")
         for m in majority:
             m.stop()  # which flushes the store, and trims the log
-        with served.Running(majority):
+        with cluster.running(majority):
             minority.spawn()
             expect_equal(minority.reap(30), 1, "the exit status")
             expect("has diverged" in minority.output(), minority.output()[-1500:])
@@ -404,7 +404,7 @@ def fill(m, count, size):
     for first in range(0, count, step):
         puts = [{"request_put": {"key": base64.b64encode(b"k%09d" % n).decode(), "value": value}}
                 for n in range(first, first + step)]
-        urllib.request.urlopen(m.client_url + "/v3/kv/txn", json.dumps({"success": puts}).encode()).close()
+        urllib.request.urlopen(m.url + "/v3/kv/txn", json.dumps({"success": puts}).encode()).close()
 
 
 def cpu_seconds(m, thread):
@@ -418,7 +418,7 @@ def cpu_seconds(m, thread):
 def a_store_of_a_gigabyte_is_checked_cheaply_and_repaired_while_the_others_write(base):
     """STORE_MB and VALUE_BYTES set the size of the store and of its values."""
     size, value_size = int(os.environ.get("STORE_MB", 1000)) * 10**6, int(os.environ.get("VALUE_BYTES", 8000))
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         leader, m, _ = three_with_a_value(g)
         g.led_by(leader)
         fill(leader, size // value_size, value_size)

@@ -13,7 +13,8 @@ import time
 import urllib.error
 import urllib.request
 
-from harness import calls, disks, handover, remote, rig, served, tap
+from harness import calls, cluster, disks, handover, remote, rig, served, tap
+from harness.member import Member
 from harness.tap import expect, expect_equal, test
 
 TTL = 3 * tap.SLOW
@@ -48,9 +49,9 @@ def renew(member, lease):
 def three(base):
     """The first member has a disk of its own."""
     disk = disks.Disk(base)
-    members = served.members_of(base, 3)
+    members = cluster.members_of(base, 3)
     members[0].data = disk.path + "/data"
-    with contextlib.closing(disk), served.Running(members):
+    with contextlib.closing(disk), cluster.running(members):
         yield disk, members
 
 
@@ -108,13 +109,12 @@ def a_probe_that_is_waiting_reports_the_stall(base):
 @test(limit=120, needs=("fsfreeze", "flock"))
 def a_stalled_members_mount_keeps_its_locks_and_renews_leases_by_id(base):
     disk = disks.Disk(base)
-    members = stalled, healthy, _ = served.members_of(base, 3, ["--mount-options=timeout=%ds" % (5 * tap.SLOW)])
+    members = stalled, healthy, _ = cluster.members_of(base, 3, ["--mount-options=timeout=%ds" % (5 * tap.SLOW)])
     stalled.data = disk.path + "/data"
     here, there = stalled.base + "/m", healthy.base + "/m"
     for member, root in ((stalled, here), (healthy, there)):
-        member.mounts = [root]
-        os.mkdir(root)
-    with contextlib.closing(disk), served.Running(members), open(here + "/lock", "w") as holder:
+        member.add_mount(root)
+    with contextlib.closing(disk), cluster.running(members), open(here + "/lock", "w") as holder:
         make_leader(members, stalled)
         for operation in (fcntl.LOCK_EX, fcntl.LOCK_UN, fcntl.LOCK_EX):  # the mount records the last ones later
             fcntl.flock(holder, operation)
@@ -166,7 +166,7 @@ def a_mount_that_only_reads_leaves_a_stalled_member(base):
 @test(limit=60, needs=("fsfreeze",))
 def the_only_member_answers_reads_while_a_write_waits(base):
     disk = disks.Disk(base)
-    node = rig.Node(base, mounts=("m",), data=disk.path + "/data", mount_options="timeout=60s")
+    node = Member(base, mounts=("m",), data=disk.path + "/data", mount_options="timeout=60s")
     root = node.mounts[0]
     with contextlib.closing(disk), contextlib.closing(node):
         node.start()
@@ -192,7 +192,7 @@ def a_stalled_backup_disk_delays_neither_a_reload_nor_a_stop(base):
             return any(b"percpu_rwsem" in calls.read(task + "/wchan") for task in tasks)
 
     disk = disks.Disk(base)
-    node = rig.Node(base, mounts=("m",), arguments=["--backup-dir", disk.path + "/backups", "--backup-interval", "1s"])
+    node = Member(base, mounts=("m",), arguments=["--backup-dir", disk.path + "/backups", "--backup-interval", "1s"])
     with contextlib.closing(disk), contextlib.closing(node):
         node.start()
         tap.wait_until(lambda: "saved backup" in node.output(), 20, "a backup", pause=0.05)

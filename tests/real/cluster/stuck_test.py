@@ -16,6 +16,7 @@ import threading
 import time
 
 from harness import calls, cluster, rig, tap, waits
+from harness.member import Member
 from harness.tap import expect, test
 
 TIMEOUT = 1   # seconds: the mount's
@@ -280,7 +281,7 @@ def sleeps_in_execve(pid):
 def somebody_in_execve(base, where="/"):
     """He closes a file there, of a mount whose node is stopped, under a lock that much of /proc waits for."""
     # The close must not time out, however long the node is stopped.
-    frozen = rig.Node(base=os.path.join(base, "frozen"), mount_options="timeout=300s")
+    frozen = Member(base=os.path.join(base, "frozen"), mount_options="timeout=300s")
     frozen.start()
     fd = os.open(frozen.mounts[0] + "/f", os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o644)
     os.write(fd, b"written")
@@ -305,7 +306,7 @@ def somebody_in_execve(base, where="/"):
 @test(limit=90, needs=["inotifywait"])
 def a_stopped_node_holds_up_no_other(base):
     """Another node looks in /proc for those who watch its mount."""
-    node = rig.Node(base=os.path.join(base, "node"))
+    node = Member(base=os.path.join(base, "node"))
     node.start()
     here, there = node.mounts
     os.mkdir(here + "/d")
@@ -331,7 +332,7 @@ def transact(root, lines):
 def who_hangs_in_execve_may_be_in_any_directory(base):
     """A directory that nobody made is there for as long as somebody holds it, which /proc shows, but on some
     kernels not of who closes a file in execve()."""
-    node = rig.Node(base=os.path.join(base, "node"))
+    node = Member(base=os.path.join(base, "node"))
     node.start()
     here, there = node.mounts
     transact(here, b"put /d/f value")
@@ -362,7 +363,7 @@ def who_passes_through_execve_holds_no_directory(base):
 def no_poll_waits_for_the_node(base):
     """Who polls holds its epoll meanwhile, and the node may be waiting for that in /proc."""
     for events in "auto", "off":
-        check_first_poll(rig.Node(base=f"{base}/{events}", mount_options=f"events={events}"))
+        check_first_poll(Member(base=f"{base}/{events}", mount_options=f"events={events}"))
 
 
 def check_first_poll(node):

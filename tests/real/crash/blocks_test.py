@@ -13,7 +13,7 @@ import signal
 import struct
 import subprocess
 
-from harness import calls, disks, gateway, rig, served, tap
+from harness import calls, cluster, disks, gateway, rig, served, tap
 from harness.tap import expect, expect_equal, test
 
 BLOCK = 4096
@@ -131,7 +131,7 @@ def each_block(m, damages, reset, outcome, step=11):
 
 @test(limit=900)
 def each_bad_block_of_a_store_is_repaired_or_harmless_in_a_cluster(base):
-    members = served.members_of(base, 3)
+    members = cluster.members_of(base, 3)
     m = members[0]
 
     def reset():
@@ -148,7 +148,7 @@ def each_bad_block_of_a_store_is_repaired_or_harmless_in_a_cluster(base):
 
     with failing_disk(base) as (path, eio):
         m.data = path + "/data"
-        with served.Running(members):
+        with cluster.running(members):
             populate(m)
             m.stop()
             intact = calls.read(store_of(m))
@@ -159,9 +159,9 @@ def each_bad_block_of_a_store_is_repaired_or_harmless_in_a_cluster(base):
 def single_node(base):
     """Yields a stopped node, and the function that makes a block unreadable."""
     with failing_disk(base) as (path, eio):
-        m = served.members_of(base, 1)[0]
+        m = cluster.members_of(base, 1)[0]
         m.data = path + "/data"
-        with served.Running([m]):
+        with cluster.running([m]):
             populate(m)
             m.stop()
             yield m, eio
@@ -236,11 +236,11 @@ def a_single_node_starts_if_only_applied_wal_entries_are_damaged(base):
 
 @test(limit=120)
 def a_bad_block_of_a_wal_is_repaired_in_a_cluster(base):
-    members = served.members_of(base, 3)
+    members = cluster.members_of(base, 3)
     m = members[0]
     with failing_disk(base) as (path, eio):
         m.data = path + "/data"
-        with served.Running(members):
+        with cluster.running(members):
             for damage, block in ((zeros, 0), (eio, 0), (eio, 3)):
                 populate(m)
                 m.kill()
@@ -253,7 +253,7 @@ def a_bad_block_of_a_wal_is_repaired_in_a_cluster(base):
 @test(limit=60)
 def a_crash_outside_the_store_is_not_taken_for_damage(base):
     rig.skip_with_asan("a deliberate crash")
-    with served.Running(served.members_of(base, 1)) as (m,):
+    with cluster.running(cluster.members_of(base, 1)) as (m,):
         rig.crash(m.pid, signal.SIGSEGV)
         expect(m.reap() != 0, "it has survived")
         expect(not os.path.exists(m.data + "/store/damaged"), "the store is marked as damaged")
@@ -266,7 +266,7 @@ def a_store_file_is_verified_and_restored(base):
         expect_equal(os.path.exists(os.path.join(base, name)), code == 0, "whether the directory exists")
         return out + err
 
-    with served.Running(served.members_of(base, 1)) as (m,):
+    with cluster.running(cluster.members_of(base, 1)) as (m,):
         populate(m)
         source = store_of(m)
         expect("running member" in restore("early"), "a file in use was accepted")

@@ -10,6 +10,7 @@ import random
 import time
 
 from harness import calls, history, rig, tap
+from harness.member import Member
 from harness.tap import expect, expect_equal, test
 
 WRITERS = 4
@@ -60,7 +61,7 @@ def nothing_acknowledged_is_lost_by_kill_9(base):
     seed = tap.SEED
     chance = random.Random(seed)
     tap.note("seed %d, %d rounds" % (seed, OPTIONS.rounds))
-    node = rig.Node(base=base)
+    node = Member(base=base)
     total, slowest = 0, 0.0
     try:
         states, revision = prepare(node)
@@ -97,7 +98,7 @@ def keep(node):
 def a_clean_stop_under_load_loses_nothing_either(base):
     """SIGTERM answers or refuses what is under way; it does not half do it."""
     tap.note("seed %d" % tap.SEED)
-    node = rig.Node(base=base)
+    node = Member(base=base)
     try:
         states, revision = prepare(node)
         for number in range(3):

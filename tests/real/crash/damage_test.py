@@ -14,7 +14,8 @@ import re
 import shutil
 import subprocess
 
-from harness import ROOT, calls, gateway, rig, served, tap
+from harness import ROOT, calls, cluster, gateway, rig, served, tap
+from harness.member import Member
 from harness.tap import expect, expect_equal, test
 
 KEYS = 60
@@ -31,7 +32,7 @@ class Original:
         self.base = os.path.join(base, name)
         self.values = {}
         chance = random.Random(tap.SEED)
-        node = rig.Node(base=self.base, mounts=("m",))
+        node = Member(base=self.base, mounts=("m",))
         try:
             node.start()
             root = node.mounts[0]
@@ -144,7 +145,7 @@ def try_damage(base, original, damage, chance):
     os.makedirs(where)
     subprocess.run(["cp", "-a", "--sparse=always", original.data, where + "/data"], check=True)
     damage(os.path.join(where, "data", name), offset, chance)
-    node = rig.Node(base=where, mounts=("m",))
+    node = Member(base=where, mounts=("m",))
     what = "%s of %s at %d" % (damage.__name__, name, offset)
     try:
         node.spawn()
@@ -211,7 +212,7 @@ def a_lost_file_of_the_data_directory_is_not_taken_for_an_empty_store(base):
             shutil.rmtree(lost)
         else:
             os.unlink(lost)
-        node = rig.Node(base=where, mounts=("m",))
+        node = Member(base=where, mounts=("m",))
         try:
             node.spawn()
             tap.wait_until(lambda: node.is_ready() or not node.alive(), 20, "an answer to the loss of " + name)
@@ -248,9 +249,9 @@ def heal(node, old):
 @test(limit=120)
 def a_quiet_single_node_keeps_its_writes_when_the_wal_loses_its_end(base):
     """The node is healed twice. The long path must not cut off the advice."""
-    node = served.members_of(os.path.join(base, "long" * 60), 1)[0]
+    node = cluster.members_of(os.path.join(base, "long" * 60), 1)[0]
     old = node.data + ".old"
-    with served.Running([node]):
+    with cluster.running([node]):
         for key in ("first", "second"):
             value = key.encode() * 20
             expect(gateway.put(node, key, value), "the put failed")
@@ -276,10 +277,10 @@ def a_quiet_single_node_keeps_its_writes_when_the_wal_loses_its_end(base):
 @test(limit=60)
 def a_store_that_cannot_be_read_ends_the_process_with_a_message(base):
     """A page that was truncated away raises SIGBUS, as an unreadable one does. No guard covers LMDB's meta pages."""
-    node = served.members_of(base, 1)[0]
+    node = cluster.members_of(base, 1)[0]
     node.mounts = [os.path.join(base, "m")]
     os.mkdir(node.mounts[0])
-    with served.Running([node]):
+    with cluster.running([node]):
         path = os.path.join(node.data, "store", "data.mdb")
         os.truncate(path, 0)
         expect_equal(node.reap(), 1, "exit status (%s)" % node.output()[-300:])

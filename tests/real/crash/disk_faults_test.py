@@ -11,9 +11,9 @@ import re
 import shutil
 import signal
 
-from harness import calls, disk_faults, rig, served, tap
+from harness import calls, cluster, disk_faults, rig, served, tap
 from harness.joined import machines
-from harness.stock_etcd import Etcd, Taken, sums, versions
+from harness.stock_etcd import Etcd, successor_of, sums, versions
 from harness.tap import expect, expect_equal, test
 
 KEY = re.compile(r"keelfs-recovery-\w+")
@@ -178,7 +178,7 @@ def start_despite(faults, member, is_done):
 
 @test(limit=900, soak=RESTARTS)
 def erasure_and_defragmentation_keep_the_current_values(base):
-    faults, (m,) = disk_faults.Faults(), served.members_of(base, 1)
+    faults, (m,) = disk_faults.Faults(), cluster.members_of(base, 1)
     m.wrap = faults.wrap
 
     def body():
@@ -197,19 +197,19 @@ def erasure_and_defragmentation_keep_the_current_values(base):
         for path in filter(os.path.isfile, glob.glob(m.data + "/**", recursive=True)):
             with contextlib.suppress(FileNotFoundError):
                 expect(b"SECRET" not in calls.read(path), path + " has the erased value")
-    with served.Running([m]):
+    with cluster.running([m]):
         faults.explore(body, OPTIONS)
 
 
 @test(limit=900, soak=RESTARTS)
 def a_failed_backup_displaces_no_good_one(base):
     folder = base + "/backups"
-    faults, (m,) = disk_faults.Faults(), served.members_of(base, 1, [
+    faults, (m,) = disk_faults.Faults(), cluster.members_of(base, 1, [
         "--backup-dir", folder, "--backup-interval=1s", "--backup-keep=1"])
     m.wrap = faults.wrap
 
     def body():
-        with faults.below(folder), served.Running([m]):
+        with faults.below(folder), cluster.running([m]):
             run(m, "put", "a", VALUE)
             tap.wait_until(lambda: re.search("saved backup|--backup-dir failed", m.output()), 20, "a backup")
             expect_equal(m.stop(), 0, "the exit status")
@@ -231,7 +231,7 @@ def migration_keeps_the_files_of_etcd(base):
     def body():
         for path in set(glob.glob(etcd.data + "/*")) - {etcd.data + "/member"}:
             (shutil.rmtree if os.path.isdir(path) else os.remove)(path)
-        with contextlib.closing(Taken(etcd)) as m:
+        with contextlib.closing(successor_of(etcd)) as m:
             start_despite(faults, m, m.is_ready)
             expect_equal(value(m), VALUE)
     faults.explore(body, OPTIONS)
@@ -239,7 +239,7 @@ def migration_keeps_the_files_of_etcd(base):
 
 
 def explore_repair(base, damage):
-    faults, members = disk_faults.Faults(), served.members_of(base, 3, FAST)
+    faults, members = disk_faults.Faults(), cluster.members_of(base, 3, FAST)
     m = members[2]
     path = m.data + "/store/data.mdb"
 
@@ -251,7 +251,7 @@ def explore_repair(base, damage):
         calls.put(path, damage(calls.read(path)))
         start_despite(faults, m, is_repaired)
         tap.wait_until(is_repaired, 40, "the repair", pause=0.2)
-    with served.Running(members):
+    with cluster.running(members):
         run(m, "put", "a", VALUE)
         faults.explore(body, OPTIONS)
 
@@ -268,7 +268,7 @@ def repair_of_a_store_that_cannot_be_opened(base):
 
 @test(limit=1800, soak=RESTARTS)
 def repair_of_the_log(base):
-    faults, members = disk_faults.Faults(), served.members_of(base, 3, FAST)
+    faults, members = disk_faults.Faults(), cluster.members_of(base, 3, FAST)
     m = members[2]
 
     def body():
@@ -282,7 +282,7 @@ def repair_of_the_log(base):
                     os.pwrite(file.fileno(), b"x", at)
         start_despite(faults, m, m.is_ready)
         expect_equal(value(m), new)
-    with served.Running(members):
+    with cluster.running(members):
         faults.explore(body, OPTIONS)
         expect(b"recovered all the Raft log entries" in calls.read(m.log), "the log needed no repair")
 
@@ -290,7 +290,7 @@ def repair_of_the_log(base):
 @test(limit=1800, soak=RESTARTS)
 def a_forced_new_cluster_keeps_its_data(base):
     faults = disk_faults.Faults()
-    with served.Running(served.members_of(base, 2, FAST)) as (m, _):
+    with cluster.running(cluster.members_of(base, 2, FAST)) as (m, _):
         run(m, "put", "a", VALUE)
     shutil.copytree(m.data, base + "/before")
     m.arguments.append("--force-new-cluster")

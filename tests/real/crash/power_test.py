@@ -9,6 +9,7 @@ import signal
 import time
 
 from harness import calls, disks, history, rig, tap
+from harness.member import Member
 from harness.tap import expect, expect_equal, test
 
 WRITERS = 3
@@ -30,7 +31,7 @@ def power_loss(base, kind):
     seed = tap.SEED
     chance = random.Random(seed)
     disk = disks.Disk(base, kind)
-    node = rig.Node(base=base, data=os.path.join(disk.path, "data"))
+    node = Member(base=base, data=os.path.join(disk.path, "data"))
     total = 0
     try:
         node.start()
@@ -74,7 +75,7 @@ def lost_power_right_after_the_first_start(base):
     """The directory entries of what a new data directory holds must be synced
     before the first write is acknowledged."""
     disk = disks.Disk(base, "ext4")
-    node = rig.Node(base=base, data=os.path.join(disk.path, "deep", "data"), mounts=("m",))
+    node = Member(base=base, data=os.path.join(disk.path, "deep", "data"), mounts=("m",))
     os.makedirs(os.path.join(disk.path, "deep"))
     os.sync()
     try:
@@ -93,7 +94,7 @@ def lost_power_right_after_the_first_start(base):
 
 def full_disk(base, kind, is_copied=False):
     disk = disks.Disk(base, kind, megabytes=640)
-    node = rig.Node(base=base, data=os.path.join(disk.path, "data"), mounts=("m",), mount_options=rig.PATIENT)
+    node = Member(base=base, data=os.path.join(disk.path, "data"), mounts=("m",), mount_options=rig.PATIENT)
     try:
         node.start()
         root = node.mounts[0]
@@ -162,7 +163,7 @@ def a_full_disk_is_enospc_when_the_data_shares_its_room_with_a_copy(base):
 @test(limit=120)
 def a_start_on_a_full_disk_works_or_says_so(base):
     disk = disks.Disk(base, "ext4", megabytes=256)
-    node = rig.Node(base=base, data=os.path.join(disk.path, "data"), mounts=("m",))
+    node = Member(base=base, data=os.path.join(disk.path, "data"), mounts=("m",))
     try:
         disk.fill(leave=64 << 10)
         node.spawn()
@@ -185,7 +186,7 @@ def a_start_on_a_full_disk_works_or_says_so(base):
 @test(limit=120)
 def a_quota_is_enospc_for_writes_and_not_for_removals(base):
     quota = 16 << 20
-    node = rig.Node(base=base, mounts=("m",), arguments=["--quota-backend-bytes", str(quota)], mount_options=rig.PATIENT)
+    node = Member(base=base, mounts=("m",), arguments=["--quota-backend-bytes", str(quota)], mount_options=rig.PATIENT)
     try:
         node.start()
         root, chance, kept, error = node.mounts[0], random.Random(4), {}, None
@@ -219,7 +220,7 @@ def a_quota_is_enospc_for_writes_and_not_for_removals(base):
 
 @test(limit=60)
 def the_limits_are_flags(base):
-    node = rig.Node(base=base, mounts=("m",), arguments=["--max-request-bytes", "65536",
+    node = Member(base=base, mounts=("m",), arguments=["--max-request-bytes", "65536",
                                                           "--max-value-bytes", "100000"])
     try:
         node.start()
@@ -233,7 +234,7 @@ def the_limits_are_flags(base):
 
 
 def failing_sync(base, call, number):
-    node = rig.Node(base=os.path.join(base, "%s-%d" % (call, number)), wrap=[
+    node = Member(base=os.path.join(base, "%s-%d" % (call, number)), wrap=[
         "strace", "-f", "-qq", "-o", "/dev/null", "-e", "trace=" + call,
         "-e", "inject=%s:error=EIO:when=%d+" % (call, number)])
     try:

@@ -9,6 +9,7 @@ import stat
 import time
 
 from harness import calls, rig, tap
+from harness.member import Member
 from harness.tap import expect, expect_equal, test
 
 
@@ -174,7 +175,7 @@ def what_is_not_there_or_not_supported_says_so(tree):
 
 @test()
 def xattrs_hidden_leaves_them_out_of_listings(tree):
-    node = rig.Node(base=tree.node.base + "/hidden", mounts=("m",), mount_options="xattrs=hidden")
+    node = Member(base=tree.node.base + "/hidden", mounts=("m",), mount_options="xattrs=hidden")
     try:
         node.start()
         calls.put(node.mounts[0] + "/f", b"v")
@@ -218,7 +219,7 @@ def other_users_are_held_to_the_modes(tree):
     """allow_other with default modes: a stranger reads 0644 and may not
     write."""
     rig.need_root("becoming another user")
-    node = rig.Node(base=tree.node.base + "/other", mounts=("m",), mount_options="allow_other")
+    node = Member(base=tree.node.base + "/other", mounts=("m",), mount_options="allow_other")
     os.chmod(tree.node.base, 0o755)
     try:
         os.makedirs(node.base, exist_ok=True)
@@ -249,8 +250,8 @@ def a_closed_directory_stays_closed_after_its_owner_has_looked(tree):
     directory that not everybody may search are not kept."""
     rig.need_root("becoming another user")
     os.chmod(tree.node.base, 0o755)
-    node = rig.Node(base=tree.node.base + "/closed", mounts=("m",),
-                    mount_options="consistency=serializable,dmode=0750,gid=1234,allow_other")
+    node = Member(base=tree.node.base + "/closed", mounts=("m",),
+                  mount_options="consistency=serializable,dmode=0750,gid=1234,allow_other")
     try:
         os.makedirs(node.base, exist_ok=True)
         os.chmod(node.base, 0o755)

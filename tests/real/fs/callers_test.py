@@ -11,6 +11,7 @@ import threading
 
 from harness import calls, remote, rig, tap
 from harness.hidden import HIDEPID, NO_PTRACE, PID_NAMESPACE, published, run, served
+from harness.member import Member
 from harness.tap import expect, expect_equal, test
 
 USER = ["setpriv", "--reuid=1000", "--regid=1000"]
@@ -299,7 +300,7 @@ def a_new_file_joins_another_only_where_the_modes_allow(base):
     rig.need_root("becoming another user")
     os.chmod(base, 0o755)
     refused, joined = "Input/output error\ntheirs\n", "theirsmine\n"
-    with contextlib.closing(rig.Node(base, mount_options="dmode=0777,publish_idle=0")) as node:
+    with contextlib.closing(Member(base, mount_options="dmode=0777,publish_idle=0")) as node:
         node.start()
         for i, (users_and_modes, wanted) in enumerate((
                 ("1000 0o644 0 0o600", refused), ("1000 0o644 0 0o644", refused), ("0 0o600 1000 0o644", refused),
@@ -334,7 +335,7 @@ def an_emptied_directory_stays_while_a_hidden_process_watches_it(base):
         os.mkdir(base + "/" + name)
         for path in (base, base + "/" + name):
             os.chmod(path, 0o755)
-        with contextlib.closing(rig.Node(base + "/" + name, wrap=wrap, mount_options="dmode=0777").serve_clients()) as node:
+        with contextlib.closing(Member(base + "/" + name, wrap=wrap, mount_options="dmode=0777").serve_clients()) as node:
             node.start()
             remote.run("--endpoints", node.url, "--command-timeout=60s", "put", "/d/old", "value")
             expect_equal(run(PLAIN_USER, "/usr/bin/python3", "-ISc", WATCHER, *node.mounts), "[]\nb'new'\n", name)

@@ -2,6 +2,8 @@
 # test: "real changes" tier=ci seconds=540
 """`keelfs changes` and `keelfs undo`."""
 
+from __future__ import annotations
+
 import contextlib
 import http.client
 import json

@@ -8,7 +8,8 @@ import json
 import os
 import time
 
-from harness import calls, joined, rig, served, tap
+from harness import calls, cluster, joined, rig, tap
+from harness.member import Member
 from harness.tap import expect, expect_equal, test
 
 YEAR = 365 * 86400
@@ -44,10 +45,9 @@ def expect_present(path, since):
 
 
 def members_with_clocks(base, errors):
-    members = served.members_of(base, len(errors), ["--mount-options", rig.PATIENT])
+    members = cluster.members_of(base, len(errors), ["--mount-options", rig.PATIENT])
     for m, error in zip(members, errors):
-        m.mounts = [m.base + "/m"]
-        os.mkdir(m.mounts[0])
+        m.add_mount("m")
         m.wrap = Clock(m.base + "/clock", error).wrap if error else []
     return members
 
@@ -55,11 +55,11 @@ def members_with_clocks(base, errors):
 @test()
 def a_corrected_clock_gives_present_times_and_a_true_history(base):
     clock = Clock(base + "/clock", 3600)
-    member = rig.Node(base, mounts=["m"], wrap=clock.wrap, mount_options=rig.PATIENT,
-                      arguments=["--listen-client-urls", "unix://" + base + "/socket"])
+    member = Member(base, mounts=["m"], wrap=clock.wrap, mount_options=rig.PATIENT,
+                    arguments=["--listen-client-urls", "unix://" + base + "/socket"])
     root = member.mounts[0]
     history = {}
-    with served.Running([member]):
+    with cluster.running([member]):
         os.mkdir(root + "/d")
         for error in YEAR, -YEAR:
             clock.set(error)
@@ -84,7 +84,7 @@ def a_corrected_clock_gives_present_times_and_a_true_history(base):
 def members_minutes_apart_share_one_history_and_keep_the_order_of_writes(base):
     members = members_with_clocks(base, [240, 0, -240])
     fast, right, slow = (m.mounts[0] for m in members)
-    with served.Running(members):
+    with cluster.running(members):
         for m in members[0], members[2]:
             tap.wait_until(lambda: "this machine's clock is" in m.output(), 30, "a warning", pause=0.05)
         before = moment()

@@ -10,20 +10,18 @@ import subprocess
 
 from harness import cached, calls, certs, handover, joined, remote, rig, tap
 from harness.calls import errno_of
+from harness.member import standalone
 from harness.tap import expect, expect_equal, test
 
 ROOT = ("--user", "root:secret")
 
 
-class Site:
+class ClosedDirectories:
     """A member with the mount `root`."""
 
     def __init__(self, base, stack, options):
         self.base, self.stack, self.root = base, stack, base + "/own"
-        self.server = stack.enter_context(contextlib.closing(remote.Server(base, arguments=options)))
-        self.server.mounts = [self.root]
-        os.mkdir(self.root)
-        self.server.start()
+        self.server = stack.enter_context(standalone(base, arguments=options, mounts=[self.root]))
         self.login = ()
 
     def command(self, *words, login=None):
@@ -70,7 +68,7 @@ def site_of(base, *options, is_protected=True):
     rig.need_root("becoming another user")
     os.chmod(base, 0o755)
     with contextlib.ExitStack() as stack:
-        site = Site(base, stack, options)
+        site = ClosedDirectories(base, stack, options)
         if is_protected:
             site.protect()
         yield site
@@ -159,7 +157,7 @@ def a_client_certificate_is_not_taken_for_authentication(base):
     ca = certs.Authority(base)
     pair = ca.pair("root")
     tls = "--cacert", ca.file, "--cert", pair.cert_file, "--key", pair.key_file
-    server = remote.Server(base, scheme="https", arguments=[
+    server = standalone(base, scheme="https", arguments=[
         "--cert-file", pair.cert_file, "--key-file", pair.key_file, "--trusted-ca-file", ca.file, "--client-cert-auth"])
     mount = remote.Remote(base, server.endpoint, "m", rig.PATIENT + ",allow_other,consistency=serializable", tls)
 

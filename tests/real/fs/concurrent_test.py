@@ -12,6 +12,7 @@ import shutil
 import time
 
 from harness import calls, inotify, rig, tap
+from harness.member import Member
 from harness.tap import expect, expect_equal, test
 
 WATCHED = ("p", "q")  # these two stay where they are
@@ -110,7 +111,7 @@ def one_round(roots, seed):
 
 @test(limit=1 << 20, soak="the order of the calls differs in each run")
 def mounts_agree_after_concurrent_calls(base):
-    with contextlib.closing(rig.Node(base, mount_options=("publish_idle=0," + OPTIONS.mount_options).rstrip(","))) as node:
+    with contextlib.closing(Member(base, mount_options=("publish_idle=0," + OPTIONS.mount_options).rstrip(","))) as node:
         node.start()
         end, rounds = time.monotonic() + OPTIONS.seconds, 0
         try:

@@ -7,6 +7,7 @@ import os
 import subprocess
 
 from harness import calls, rig, scripts, tap
+from harness.member import Member
 from harness.tap import expect, expect_equal, test
 
 
@@ -30,7 +31,7 @@ def compare(mount, names, wrap=()):
 
 def node_in(base, *wrap):
     can(*wrap)
-    node = rig.Node(base, mounts=("a",), wrap=wrap, mount_options=rig.PATIENT)
+    node = Member(base, mounts=("a",), wrap=wrap, mount_options=rig.PATIENT)
     node.start()
     return node
 
@@ -59,7 +60,7 @@ def a_member_in_a_pid_namespace_serves_processes_outside_it(base):
 
 @test(limit=300, soak="takes seconds of CPU")
 def programs_in_namespaces_of_their_own(base):
-    node = rig.Node(base, mounts=("a", "b"), mount_options=rig.PATIENT)
+    node = Member(base, mounts=("a", "b"), mount_options=rig.PATIENT)
     node.start()
     try:
         wraps = (("unshare", "--pid", "--fork", "--mount-proc"),
@@ -78,7 +79,7 @@ def a_bind_mount_is_the_tree(base):
     """As `docker run --volume` makes it: a part of the tree elsewhere, in a mount
     namespace of its own, read and written from both sides."""
     can("unshare", "--mount")
-    node = rig.Node(base, mounts=("a", "b"), mount_options=rig.PATIENT)
+    node = Member(base, mounts=("a", "b"), mount_options=rig.PATIENT)
     node.start()
     try:
         a, b = node.mounts

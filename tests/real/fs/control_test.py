@@ -5,12 +5,13 @@
 import os
 
 from harness import calls, metrics, remote, rig, tap
+from harness.member import standalone
 from harness.tap import expect, expect_equal, test
 
 
 @test(limit=60)
 def metrics_are_a_file_too(base):
-    server = remote.Server(base=base)
+    server = standalone(base=base)
     server.mounts = [base + "/a", base + "/b"]
     for mount in server.mounts:
         os.mkdir(mount)

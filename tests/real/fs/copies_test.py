@@ -10,6 +10,7 @@ import subprocess
 
 from harness import rig, tap
 from harness.inotify import Watcher
+from harness.member import Member
 from harness.tap import expect, expect_equal, test
 
 STRANGER = "setpriv --reuid 4101 --regid 4102 --clear-groups"
@@ -166,8 +167,8 @@ def attributes_are_in_the_history(tree, _local):
 def modes_hold_in_every_consistency(tree, _local):
     """That holds even if the kernel has cached the attributes from a look-up by the owner."""
     for consistency in ("linearizable", "serializable"):
-        node = rig.Node(base=os.path.join(tree.node.base, consistency), mounts=("m",),
-                        mount_options="allow_other,consistency=" + consistency)
+        node = Member(base=os.path.join(tree.node.base, consistency), mounts=("m",),
+                      mount_options="allow_other,consistency=" + consistency)
         try:
             node.start()
             os.chmod(node.base, 0o755)
@@ -191,7 +192,7 @@ def modes_hold_in_every_consistency(tree, _local):
 @test(limit=60)
 def a_directorys_time_moves_with_a_file_that_is_written_slowly(tree, _local):
     """Even if a process looks before the file is published, the kernel must not keep the old time."""
-    node = rig.Node(base=os.path.join(tree.node.base, "slow"), mounts=("m", "n"), mount_options="consistency=serializable")
+    node = Member(base=os.path.join(tree.node.base, "slow"), mounts=("m", "n"), mount_options="consistency=serializable")
     try:
         node.start()
         mount, other = node.mounts

@@ -11,6 +11,7 @@ import time
 
 from harness import remote, rig, tap
 from harness.calls import errno_of, in_child, join, put, read, read_or_none, revision
+from harness.member import standalone
 from harness.tap import expect, expect_equal, test
 
 DEFAULT = "user.keelfs.default_ttl"
@@ -19,7 +20,7 @@ DEFAULT = "user.keelfs.default_ttl"
 @contextlib.contextmanager
 def registry(base, ttl=b"600", options=""):
     """Yields a member, and the directory /web on its mount and on a remote mount."""
-    server = remote.Server(base, arguments=("--mount-options", rig.PATIENT + ",allow_other" + options))
+    server = standalone(base, arguments=("--mount-options", rig.PATIENT + ",allow_other" + options))
     server.mounts.append(base + "/member")
     os.mkdir(server.mounts[0])
     other = remote.Remote(base, server.endpoint, "remote", rig.PATIENT)

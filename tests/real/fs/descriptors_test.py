@@ -11,6 +11,7 @@ import subprocess
 import tempfile
 
 from harness import calls, cluster, etcdctl, inotify, ports, rig, tap
+from harness.member import Member
 from harness.tap import expect, expect_equal, test
 
 
@@ -25,7 +26,7 @@ def opened(path, flags=os.O_RDONLY):
 
 @contextlib.contextmanager
 def own_node(**options):
-    node = rig.Node(**options)
+    node = Member(**options)
     try:
         node.start()
         yield node

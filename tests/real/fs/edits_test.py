@@ -13,6 +13,7 @@ import sys
 import threading
 
 from harness import calls, metrics, remote, rig, tap
+from harness.member import standalone
 from harness.tap import expect, expect_equal, test
 
 KB = 1 << 10
@@ -46,7 +47,7 @@ class Meter:
 def mounts(base):
     """Yields a server, the meter of the first mount, and the roots of two remote mounts."""
     with contextlib.ExitStack() as stack:
-        server = remote.Server(base)
+        server = standalone(base)
         meter = Meter(server.port)
         both = [remote.Remote(base, to.endpoint, name, rig.PATIENT) for to, name in ((meter, "a"), (server, "b"))]
         for process in (server, *both):

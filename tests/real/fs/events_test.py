@@ -17,6 +17,7 @@ import time
 
 from harness import calls, cluster, rig, tap
 from harness.inotify import Watcher
+from harness.member import Member
 from harness.tap import expect, expect_equal, test
 
 ARRIVES = 5.0  # an event later than this is lost
@@ -337,7 +338,7 @@ def a_late_publication_is_announced_on_its_own_side(tree):
 @test()
 def events_rename_replays_every_change_as_a_rename(tree):
     """For programs that trust only moves."""
-    node = rig.Node(base=tree.node.base + "/renames", mount_options="events=rename")
+    node = Member(base=tree.node.base + "/renames", mount_options="events=rename")
     try:
         node.start()
         a, b = node.mounts
@@ -358,7 +359,7 @@ def events_rename_replays_every_change_as_a_rename(tree):
 
 @test()
 def events_off_replays_nothing(tree):
-    node = rig.Node(base=tree.node.base + "/off", mount_options="events=off")
+    node = Member(base=tree.node.base + "/off", mount_options="events=off")
     try:
         node.start()
         a, b = node.mounts
@@ -380,7 +381,7 @@ def a_running_programs_file_reports_attrib(tree):
     are told in another way."""
     import shutil
     import subprocess
-    node = rig.Node(base=tree.node.base + "/program")
+    node = Member(base=tree.node.base + "/program")
     try:
         node.start()
         a, b = node.mounts
@@ -413,7 +414,7 @@ def a_running_programs_file_reports_attrib(tree):
 def replay_keeps_no_descriptor_on_the_mount(tree):
     """It would make an ordinary umount fail as busy."""
     import subprocess
-    node = rig.Node(base=tree.node.base + "/busy")
+    node = Member(base=tree.node.base + "/busy")
     try:
         node.start()
         a, b = node.mounts

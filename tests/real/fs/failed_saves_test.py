@@ -11,9 +11,10 @@ import shlex
 import subprocess
 import types
 
-from harness import group, remote, rig, tap
+from harness import cluster, remote, rig, tap
 from harness.calls import attribute, errno_of, put, read, read_or_none
 from harness.hidden import Sidecar, append, started
+from harness.member import standalone
 from harness.tap import expect, expect_equal, test
 
 OLD, NEW = b"old\n", b"new value\n"
@@ -58,14 +59,11 @@ def add_users(server):
 
 
 @contextlib.contextmanager
-def cluster(base, kinds=("remote",), quota=4_000_000):
+def mounts_of_a_user(base, kinds=("remote",), quota=4_000_000):
     """Yields the member, and all mounts' processes by kind. Their user may write below /d/."""
     rig.need_root("for a pid namespace")
-    server = remote.Server(base, arguments=("--mount-options", "user=app," + OPTIONS, "--bcrypt-cost=4",
-                                            "--quota-backend-bytes", str(quota)))
-    server.root = base + "/member"
-    server.mounts.append(server.root)
-    os.mkdir(server.root)
+    server = standalone(base, arguments=("--mount-options", "user=app," + OPTIONS, "--bcrypt-cost=4",
+                                         "--quota-backend-bytes", str(quota)), mounts=["member"])
     with contextlib.ExitStack() as stack:
         stack.enter_context(started(server))
         os.mkdir(server.root + "/d")
@@ -112,7 +110,7 @@ def cross(base, kinds):
     small, large = base + "/small", base + "/large"
     put(small, NEW)
     put(large, os.urandom(2_800_000))
-    with cluster(base, kinds) as (server, mounts):
+    with mounts_of_a_user(base, kinds) as (server, mounts):
         def expect_refused(cause, source, error):
             for _, _, name, status, text, value in run_cells(server, mounts, cause, source):
                 expect(status != 0 and value == OLD and (error in text or "I/O error" in text),  # the latter is dash's echo
@@ -171,10 +169,10 @@ def that_holds_for_serializable_mounts_and_hidden_writers(base):
 def cross_with_failing_member(base, kinds):
     """The mount's member leads, and fails between the last writes and the closes."""
     put(base + "/small", NEW)
-    with group.Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         g.together(["n1", "n2", "n3"])
         os.mkdir(g.all[0].root + "/d")
-        servers = types.SimpleNamespace(base=base, endpoint=",".join(m.client_url for m in g.all))
+        servers = types.SimpleNamespace(base=base, endpoint=",".join(m.url for m in g.all))
         for kind, fault in itertools.product(kinds, ("kill", "freeze")):
             with started(REMOTES[kind](servers, ())) as mount:
                 number = attribute(mount.root, "member_id")
@@ -201,7 +199,7 @@ def serializable_mounts_and_hidden_writers_outlast_their_member_too(base):
 
 @test(limit=120)
 def only_a_missing_value_blocks_a_rename(base):
-    with cluster(base) as (server, mounts):
+    with mounts_of_a_user(base) as (server, mounts):
         mount = mounts["remote"]
         d = mount.root + "/d/"
         names = ["log", "a\nb", *map(str, range(30))]
@@ -232,7 +230,7 @@ def only_a_missing_value_blocks_a_rename(base):
 
 @test(limit=120)
 def history_and_unchanged_bytes_need_no_space(base):
-    with cluster(base, quota=8_000_000) as (server, mounts):
+    with mounts_of_a_user(base, quota=8_000_000) as (server, mounts):
         for mount in mounts.values():
             path, value = mount.root + "/d/f", os.urandom(5_000_000)
             put(path, value)  # the second time, only after a compaction
@@ -250,7 +248,7 @@ def a_small_write_needs_no_further_request(base):
     def requests():
         text = read(server.root + "/.keelfs/metrics").decode()
         return sum(map(int, re.findall(r'grpc_server_started_total\S*(?:"Txn"|keelfspb.Mount)\S* (\d+)', text)))
-    with cluster(base) as (server, mounts):
+    with mounts_of_a_user(base) as (server, mounts):
         admin(server, "quota set /d/ 10000")
         before = requests()
         for i in range(10):
@@ -260,7 +258,7 @@ def a_small_write_needs_no_further_request(base):
 
 @test(limit=120, needs=("etcd",))
 def stock_etcd_refuses_the_open_too(base):
-    with started(remote.Server(base, "etcd", ("--bcrypt-cost=4",))) as server:
+    with started(standalone(base, "etcd", ("--bcrypt-cost=4",))) as server:
         admin(server, "put /d/f old")
         add_users(server)
         admin(server, REVOKE)

@@ -8,7 +8,8 @@ import subprocess
 import sys
 
 from harness import calls, rig, tap
-from harness.remote import Remote, Server
+from harness.member import standalone
+from harness.remote import Remote
 from harness.tap import expect, expect_equal, test
 
 USER = 4001
@@ -114,7 +115,7 @@ def client_of(server, *login):
 
 def member(base, options=""):
     os.chmod(base, 0o755)
-    server = Server(base=base, arguments=["--bcrypt-cost", "4", "--mount-options", RUNS_ON + options])
+    server = standalone(base=base, arguments=["--bcrypt-cost", "4", "--mount-options", RUNS_ON + options])
     server.mounts = [os.path.join(base, "m")]
     os.mkdir(server.mounts[0])
     return server
@@ -130,7 +131,7 @@ def on_member(base, options, changes, **more):
 
 
 def on_remote_mount(base, kind, changes):
-    server = Server(base=base, kind=kind)
+    server = standalone(base=base, kind=kind)
     mount = Remote(base, server.endpoint, mount_options=RUNS_ON)
     try:
         server.start()

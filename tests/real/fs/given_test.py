@@ -10,6 +10,7 @@ import time
 
 from harness import calls, etcdctl, rig, tap
 from harness.inotify import Watcher
+from harness.member import Member
 from harness.tap import expect, expect_equal, test
 
 USER = "setpriv --reuid 4001 --regid 4002 --groups 4003,4004"
@@ -293,7 +294,7 @@ def a_moved_directory_keeps_its_attributes(tree, local):
 @test(limit=60)
 def new_modes_apply_to_cached_names(tree, local):
     """On serializable mounts a path walk sends the member no request."""
-    node = rig.Node(base=tree.node.base + "/kept", mount_options="consistency=serializable,allow_other")
+    node = Member(base=tree.node.base + "/kept", mount_options="consistency=serializable,allow_other")
     try:
         os.makedirs(node.base, exist_ok=True)
         os.chmod(node.base, 0o755)
@@ -368,7 +369,7 @@ for f in (lambda: os.truncate("r", 0), lambda: os.open("s", os.O_RDONLY),
 @test(limit=60)
 def fifos_and_devices_are_closed_to_others(tree, local):
     """The mount enforces that, or the kernel does if it knows the modes."""
-    node = rig.Node(base=tree.node.base + "/fifos", mounts=("m",), mount_options="allow_other,consistency=serializable")
+    node = Member(base=tree.node.base + "/fifos", mounts=("m",), mount_options="allow_other,consistency=serializable")
     try:
         node.start()
         os.chmod(node.base, 0o755)
@@ -412,8 +413,8 @@ def a_python_environment_can_be_made(tree, local):
 def keys_made_over_the_api_have_the_mounts_defaults(tree, local):
     """That holds until attributes are set. Later puts keep those, except the times."""
     rig.need_program("etcdctl")
-    node = rig.Node(base=tree.node.base + "/defaults", mounts=("m",),
-                    mount_options="fmode=0640,dmode=0711,uid=12,gid=34").serve_clients()
+    node = Member(base=tree.node.base + "/defaults", mounts=("m",),
+                  mount_options="fmode=0640,dmode=0711,uid=12,gid=34").serve_clients()
     try:
         node.start()
 
@@ -470,7 +471,7 @@ MOVES = """
 
 @test(needs=("make",), limit=60)
 def a_renamed_file_keeps_its_time(tree, local):
-    node = rig.Node()
+    node = Member()
     try:
         node.start()
         a, b = node.mounts

@@ -16,14 +16,15 @@ from harness import calls, cluster, rig, tap
 from harness.handover import hand_over
 from harness.inotify import Watcher
 from harness.locks import wait_for_waiter
+from harness.member import Member
 from harness.ports import free_ports
 from harness.tap import expect, expect_equal, test
 
 
 def node_of(base, **more):
     peer, client = free_ports(2)
-    return rig.Node(base=base, arguments=["--listen-peer-urls", "http://127.0.0.1:%d" % peer,
-                                          "--listen-client-urls", "http://127.0.0.1:%d" % client], **more)
+    return Member(base=base, arguments=["--listen-peer-urls", "http://127.0.0.1:%d" % peer,
+                                        "--listen-client-urls", "http://127.0.0.1:%d" % client], **more)
 
 
 def started(base, **more):

@@ -13,6 +13,7 @@ import subprocess
 from harness import remote, rig, tap
 from harness.calls import errno_of, in_child, put, read
 from harness.inotify import CHANGES, MASKS, Watcher
+from harness.member import Member, standalone
 from harness.service import Service
 from harness.tap import expect, expect_equal, test
 
@@ -22,9 +23,9 @@ def options(more=None):
 
 
 def member(base, mount_options=None, data=None):
-    server = remote.Server(base, arguments=("--bcrypt-cost", "4"))
-    node = rig.Node(base=base, mounts=("a",), data=data, mount_options=options(mount_options),
-                    arguments=server.arguments)
+    server = standalone(base, arguments=("--bcrypt-cost", "4"))
+    node = Member(base=base, mounts=("a",), data=data, mount_options=options(mount_options),
+                  arguments=server.arguments)
     node.endpoint = server.endpoint
     return node
 
@@ -294,7 +295,7 @@ def survive_restarts(service):
 def links_survive_a_restart_and_a_crash_of_the_mount(base):
     with Service(member(base)) as service:
         survive_restarts(service)
-    with running(remote.Server()) as server:
+    with running(standalone()) as server:
         with Service(remote.Remote(base, server.endpoint, mount_options=options())) as service:
             survive_restarts(service)
 
@@ -327,7 +328,7 @@ def expect_refusal_or_copy(base, server):
 
 @test(limit=60, needs=("etcd",))
 def on_etcd_links_are_refused_or_copies(base):
-    expect_refusal_or_copy(base, remote.Server(base, "etcd"))
+    expect_refusal_or_copy(base, standalone(base, "etcd"))
 
 
 @test(limit=300, soak="it depends on scheduling")

@@ -9,6 +9,7 @@ import os
 from harness import remote, rig, tap
 from harness.calls import errno_of, put, read, read_or_none
 from harness.hidden import PID_NAMESPACE, Sidecar, append, started
+from harness.member import Member, standalone
 from harness.tap import expect, expect_equal, test
 
 
@@ -16,7 +17,7 @@ from harness.tap import expect, expect_equal, test
 def member(base, *arguments):
     """Yields a member and its own mount, which sees all processes."""
     rig.need_root("for a pid namespace")
-    server = remote.Server(base, arguments=("--mount-options", rig.PATIENT, *arguments))
+    server = standalone(base, arguments=("--mount-options", rig.PATIENT, *arguments))
     server.mounts.append(base + "/member")
     os.mkdir(server.mounts[0])
     with started(server):
@@ -136,7 +137,7 @@ def a_stop_and_an_unmount_finish_closed_files(base):
                 put(sidecar.root + "/f", value + name.encode())
                 end(sidecar)
             expect(read(other + "/f") == value + name.encode(), "the %s lost a closed file" % name)
-    with started(rig.Node(rig.directory(base), wrap=PID_NAMESPACE, mount_options=rig.PATIENT)) as node:
+    with started(Member(rig.directory(base), wrap=PID_NAMESPACE, mount_options=rig.PATIENT)) as node:
         put(node.mounts[0] + "/f", b"old")
         put(node.mounts[0] + "/f", value)
         node.stop()

@@ -15,6 +15,7 @@ import tempfile
 import time
 
 from harness import calls, cluster, rig, tap
+from harness.member import Member
 from harness.tap import expect, expect_equal, test
 
 NAMES = ("a/f", "a/g", "b/f", "b/g", "b/h", "c/f")
@@ -140,7 +141,7 @@ def watched(mounts, body):
 
 
 def with_one(base, body):
-    node = rig.Node(base)
+    node = Member(base)
     try:
         node.start()
         body(node.mounts)

@@ -297,7 +297,7 @@ def changes(short, long):
 @test(limit=600)
 def a_single_member_is_never_stale(base):
     os.chmod(base, 0o755)
-    with cached.Single(base) as node:
+    with cached.single(base) as node:
         Stress(node.mounts, [node.api]).run(changes(200, 10000))
 
 
@@ -318,7 +318,7 @@ def noopen_mounts_of_three_members_are_never_stale(base):
     os.mkdir(second)
     both.mounts.append(second)
     for member, options in ((only, NOOPEN), (both, "noopen=linearizable:" + second)):
-        member.arguments[member.arguments.index("--mount-options") + 1] += "," + options
+        member.set_flag("--mount-options", member.flag("--mount-options") + "," + options)
     far = remote.Remote(base, "127.0.0.1:%d" % plain.api.port, "far", NOOPEN + "," + rig.PATIENT)
     with group, contextlib.closing(far):
         far.start()

@@ -43,7 +43,7 @@ def expect_not_old(directory):
 
 @test(limit=120)
 def unchanged_files_need_few_requests(base):
-    with cached.Single(base, options="") as node:
+    with cached.single(base, options="") as node:
         root = node.mounts[0]
         expect_few_requests(root, prepare(root, node.api))
 
@@ -59,7 +59,7 @@ def a_leased_file_is_opened_without_a_store_read_and_is_not_stale(base):
             expect_equal(calls.read(path), value, "the value")
         return store_reads() - before < 25
 
-    with cached.Single(base) as node:
+    with cached.single(base) as node:
         root = node.mounts[0]
         path = prepare(root, node.api)
         tap.wait_until(lambda: is_kept(OLD), 60, "opens without reads from the store")
@@ -74,7 +74,7 @@ def a_leased_file_is_opened_without_a_store_read_and_is_not_stale(base):
 
 @test(limit=120)
 def a_file_with_many_readers_is_cached_unless_one_is_outdated(base):
-    with cached.Single(base) as node:
+    with cached.single(base) as node:
         root = node.mounts[0]
         node.api.put(NAME, OLD)
         path = f"{root}/{NAME}"
@@ -92,7 +92,7 @@ def a_file_with_many_readers_is_cached_unless_one_is_outdated(base):
 
 @test(limit=120)
 def a_file_that_a_lease_would_rarely_serve_gets_none(base):
-    with cached.Single(base, options="") as node:
+    with cached.single(base, options="") as node:
         root = node.mounts[0]
         node.api.put("file", OLD)
         for _ in range(4):
@@ -103,7 +103,7 @@ def a_file_that_a_lease_would_rarely_serve_gets_none(base):
 
 @test(limit=120)
 def an_option_turns_it_off(base):
-    with cached.Single(base, options=cached.EAGER + ",kernel_cache=off") as node:
+    with cached.single(base, options=cached.EAGER + ",kernel_cache=off") as node:
         root = node.mounts[0]
         node.api.put(NAME, OLD)
         expect(requests_of(root, lambda: os.stat(f"{root}/{NAME}")) >= 3, "a name was not looked up")
@@ -112,7 +112,7 @@ def an_option_turns_it_off(base):
 
 @test(limit=120, needs=("prlimit",))
 def pins_are_bounded_and_unused_names_are_not_renewed(base):
-    with cached.Single(base, wrap=("prlimit", "--nofile=128")) as node:
+    with cached.single(base, wrap=("prlimit", "--nofile=128")) as node:
         root = node.mounts[0]
         os.mkdir(root + "/d")
         for n in range(150):
@@ -139,7 +139,7 @@ def pins_are_bounded_and_unused_names_are_not_renewed(base):
 @test(limit=120)
 def an_open_that_a_writer_overtakes_reads_the_whole_value(base):
     """A walk through cached names sends no LOOKUP, and its OPEN may arrive after a writer's. O_PATH separates the two steps."""
-    with cached.Single(base) as node:
+    with cached.single(base) as node:
         path = prepare(node.mounts[0], node.api)
         walked = os.open(path, os.O_PATH)
         with subprocess.Popen(["sh", "-c", 'exec 3>"$0"; echo; read line', path],
@@ -152,7 +152,7 @@ def an_open_that_a_writer_overtakes_reads_the_whole_value(base):
 
 @test(limit=120)
 def locks_of_a_cached_file_end_with_its_close(base):
-    with cached.Single(base) as node:
+    with cached.single(base) as node:
         root, other = node.mounts
         path = prepare(root, node.api)
         expect_few_requests(root, path)
@@ -181,7 +181,7 @@ def locks_of_a_cached_file_end_with_its_close(base):
 
 @test(limit=120)
 def unmounting_is_not_delayed_or_refused(base):
-    with cached.Single(base) as node:
+    with cached.single(base) as node:
         first, second = node.mounts
         prepare(first, node.api)
         expect_equal(rig.libc.umount2(first.encode(), 0), 0, "the result of umount")
@@ -196,7 +196,7 @@ def unmounting_is_not_delayed_or_refused(base):
 
 @test(limit=120)
 def bind_mounts_and_submounts_are_kept(base):
-    with cached.Single(base) as node:
+    with cached.single(base) as node:
         root = node.mounts[0]
         prepare(root, node.api)
         os.mkdir(base + "/bound")
@@ -219,7 +219,7 @@ def bind_mounts_and_submounts_are_kept(base):
 
 @test(limit=120)
 def the_mount_of_a_killed_or_ended_member_is_not_stale(base):
-    with cached.Single(base) as node:
+    with cached.single(base) as node:
         root = node.mounts[0]
         for end in (node.kill, node.stop):
             old_mount = os.open(root, os.O_PATH)  # as a container has it
@@ -233,7 +233,7 @@ def the_mount_of_a_killed_or_ended_member_is_not_stale(base):
 
 @test(limit=120)
 def a_reload_is_not_stale(base):
-    with cached.Single(base) as node:
+    with cached.single(base) as node:
         root = node.mounts[0]
         path = prepare(root, node.api)
         hand_over(node)

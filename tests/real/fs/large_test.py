@@ -24,12 +24,8 @@ def some(size, seed=1):
     return b"".join(b"%08d" % (seed * 1000 + n) + block[8:] for n in range(-(-size // MB)))[:size]
 
 
-class Large(cluster.Cluster):
-    """Members that also serve client URLs."""
-
-    def __init__(self, base, size):
-        super().__init__(base, size, cluster.patient())
-        self.serve_clients()
+def serving(base, size):
+    return cluster.Cluster(base, size, cluster.patient()).serve_clients()
 
 
 def written(m):
@@ -68,7 +64,7 @@ def a_file_of_60_mb_is_the_same_everywhere(base):
     """It is also the same through the API, after a restart and under another name, and a watcher receives it
     whole."""
     data = some(60 * MB)
-    with Large(base, 3) as c:
+    with serving(base, 3) as c:
         one, two, three = c.members
         calls.put(one.root + "/big", data)
         c.agree()
@@ -86,7 +82,7 @@ def a_file_of_60_mb_is_the_same_everywhere(base):
 @test(limit=100)
 def a_new_large_file_fits_in_a_subdirectory(base):
     data = some(3 * MB)
-    with Large(base, 3) as c:
+    with serving(base, 3) as c:
         os.mkdir(c.members[0].root + "/d")
         calls.put(c.members[0].root + "/first", data)
         for m in c.members:  # the leader, and followers
@@ -102,7 +98,7 @@ def lines_appended_to_a_log_cost_only_their_size(base):
     """Thirty lines appended to a log of 1 MB made the data directory grow by
     25 MB."""
     line = b"Dec 22 02:50:01 host daemon[123]: a line of the log, of about a hundred bytes, as programs write\n"
-    with Large(base, 1) as c:
+    with serving(base, 1) as c:
         m = c.members[0]
         log = m.root + "/log"
         data = some(MB)
@@ -157,7 +153,7 @@ def append_lines(path, count):
 @test(limit=400, soak="3,200 synced appends on three members")
 def an_append_costs_300_bytes_more_than_the_line_at_every_size(base):
     count = 400
-    with Large(base, 3) as c:
+    with serving(base, 3) as c:
         os.makedirs(c.members[0].root + "/var/log")
         for role, m in (("leader", c.leader()), ("follower", c.followers()[0])):
             for size in (0, 1000, 55000, 20 * MB):
@@ -174,7 +170,7 @@ def an_append_costs_300_bytes_more_than_the_line_at_every_size(base):
 
 @test(limit=100)
 def both_snapshot_formats_restore_a_store_of_the_same_size(base):
-    with Large(base, 1) as c:
+    with serving(base, 1) as c:
         m = c.members[0]
         calls.put(m.root + "/log", some(100000))
         data = some(100000) + append_lines(m.root + "/log", 50)
@@ -209,7 +205,7 @@ def both_snapshot_formats_restore_a_store_of_the_same_size(base):
 def an_interrupted_large_file_leaves_nothing(base):
     """The member through which it is written dies midway. Its chunks are later removed."""
     data = some(40 * MB)
-    with Large(base, 3) as c:
+    with serving(base, 3) as c:
         leader, others = c.followers()
         writer = others[0]
         calls.put(leader.root + "/big", b"old\n")
@@ -227,7 +223,7 @@ def an_interrupted_large_file_leaves_nothing(base):
 def a_large_file_survives_a_new_leader(base):
     """Its chunks were sent to the old leader."""
     data = some(40 * MB)
-    with Large(base, 3) as c:
+    with serving(base, 3) as c:
         leader, others = c.followers()
         writer = others[0]
         thread, outcome = begin(c, writer, data)
@@ -244,7 +240,7 @@ def a_large_file_survives_a_new_leader(base):
 def other_writes_continue_while_a_large_file_is_written(base):
     """Small files are written concurrently."""
     data = some(MOST if tap.SOAK else 16 * MB)
-    with Large(base, 1) as c:
+    with serving(base, 1) as c:
         root = c.members[0].root
         times, over = [], threading.Event()
 

@@ -16,6 +16,7 @@ from harness.calls import errno_of, put, read, read_or_none
 from harness.cluster import retry
 from harness.delays import slow_disks
 from harness.hidden import append, started
+from harness.member import Member
 from harness.tap import expect, expect_equal, test
 from torture.wires import Wires
 
@@ -76,7 +77,7 @@ def machines(base):
         members = []
         for n in 1, 2, 3:
             client, peer = ("http://%s:%d" % (net.address(n), port) for port in (2379, 2380))
-            member = rig.Node("%s/n%d" % (base, n), mounts=("m",), wrap=net.wrap(n), arguments=[
+            member = Member("%s/n%d" % (base, n), mounts=("m",), wrap=net.wrap(n), arguments=[
                 "--name=n%d" % n, "--initial-cluster", peers, "--listen-client-urls", client, "--advertise-client-urls", client,
                 "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer],
                 mount_options=options if n == 3 else "timeout=30s")  # it outlasts the slow disks
@@ -256,7 +257,7 @@ def the_next_command_waits_for_a_save_that_a_cut_has_delayed(base):
 
 @test(limit=120, needs=("strace",))
 def readers_get_the_old_value_beside_a_stalled_disk(base):
-    with started(rig.Node(base)) as node:
+    with started(Member(base)) as node:
         path = node.mounts[0] + "/f"
         retry(put, path, OLD)
         with slow_disks([node], "100s"):

@@ -10,6 +10,7 @@ import random
 from harness import rig, tap
 from harness.calls import put
 from harness.mapper import Program, has_shared_mappings
+from harness.member import Member
 from harness.tap import expect_equal, test
 
 # After an unpublished truncation, SEEK_END races with inotify replays (docs/reference/LIMITS.md).
@@ -66,7 +67,7 @@ def results(steps, directories):
 @test(limit=900)
 def each_holder_sees_what_a_local_disk_shows(base):
     first, last = map(int, os.environ.get("SEEDS", "1-50").split("-"))
-    with contextlib.closing(rig.Node(base=base, mount_options=rig.PATIENT + ",publish_idle=0")) as node:
+    with contextlib.closing(Member(base=base, mount_options=rig.PATIENT + ",publish_idle=0")) as node:
         node.start()
         for directory in (base, node.mounts[0]):
             for name in ("lock", "memory0", "memory1"):
@@ -81,7 +82,7 @@ def each_holder_sees_what_a_local_disk_shows(base):
 
 @test(limit=60)
 def a_second_creator_keeps_the_attributes_that_it_has_set(base):
-    with contextlib.closing(rig.Node(base=base, mount_options=rig.PATIENT + ",publish_idle=0")) as node:
+    with contextlib.closing(Member(base=base, mount_options=rig.PATIENT + ",publish_idle=0")) as node:
         node.start()
         a, b = (root + "/f" for root in node.mounts)
         with open(a, "a") as second, open(b, "a") as first:
@@ -97,7 +98,7 @@ def a_creator_that_may_not_use_the_winners_file_gets_no_lock(base):
     """With a lock on its own empty file, SQLite would remove the winner's WAL."""
     rig.need_root("another user")
     os.chmod(base, 0o755)
-    with contextlib.closing(rig.Node(base=base, mount_options=rig.PATIENT + ",publish_idle=0,allow_other")) as node:
+    with contextlib.closing(Member(base=base, mount_options=rig.PATIENT + ",publish_idle=0,allow_other")) as node:
         node.start()
         a, b = (root + "/d" for root in node.mounts)
         os.mkdir(a)

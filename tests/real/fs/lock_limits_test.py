@@ -11,7 +11,8 @@ import urllib.request
 
 from harness import calls, rig, tap
 from harness.locks import all_well, child, ofd, refused
-from harness.remote import Remote, Server
+from harness.member import Member, standalone
+from harness.remote import Remote
 from harness.tap import expect, expect_equal, test
 
 LARGE = 64 << 10  # from this size, the store keeps a value in chunks
@@ -22,7 +23,7 @@ FAR = 1 << 60
 def two_mounts(base, kind):
     """Yields the server and the two mount points. With "member", the server has the mounts itself."""
     os.makedirs(os.path.join(base, kind))
-    server = Server(base=os.path.join(base, kind), kind="etcd" if kind == "etcd" else "keelfs")
+    server = standalone(base=os.path.join(base, kind), kind="etcd" if kind == "etcd" else "keelfs")
     remotes = [Remote(server.base, server.endpoint, name, rig.PATIENT) for name in "ab"]
     if kind == "member":
         server.mounts = [r.root for r in remotes]
@@ -120,7 +121,7 @@ def ranges_exclude_a_mount_of_etcd_at_every_record_size(base):
 def a_user_without_permission_cannot_lock_a_file(base):
     rig.need_root("to run as another user")
     os.chmod(base, 0o755)
-    node = rig.Node(base=base, mounts=("m",), mount_options="allow_other," + rig.PATIENT)
+    node = Member(base=base, mounts=("m",), mount_options="allow_other," + rig.PATIENT)
     node.start()
     try:
         os.chdir(node.mounts[0])

@@ -15,7 +15,8 @@ from harness import calls, cluster, rig, tap
 from harness.cable import Cable
 from harness.joined import machines
 from harness.locks import Job, own_interface, refused
-from harness.remote import Remote, Server, run
+from harness.member import Member, standalone
+from harness.remote import Remote, run
 from harness.service import Service
 from harness.tap import expect, expect_equal, test
 
@@ -58,12 +59,12 @@ def ctl(server, *words):
     return done.stdout
 
 
-class Site:
+class CabledMounts:
     """A server with a mount that stays connected, and mounts of /app behind a cable."""
 
     def __init__(self, stack, base, kind="keelfs"):
         self.stack, self.base = stack, rig.directory(base)
-        self.server = self.start(Server(self.base, kind))
+        self.server = self.start(standalone(self.base, kind))
         self.cable = Cable(self.server.port)
         self.near = self.start(Remote(self.base, self.server.endpoint, "near", rig.PATIENT)).root + "/app"
         os.mkdir(self.near)
@@ -92,7 +93,7 @@ class Site:
 
 def cut_off_holders(stack, base):
     """Returns (site, holder) for a whole mount, one of a prefix, and one of stock etcd."""
-    ours, etcd = Site(stack, base), Site(stack, base, "etcd")
+    ours, etcd = CabledMounts(stack, base), CabledMounts(stack, base, "etcd")
     all_ = [(ours, ours.hold(ours.far("whole"), "a")), (ours, ours.hold(ours.far("prefix", True), "b")),
             (etcd, etcd.hold(etcd.far("plain"), "c"))]
     return (ours, etcd), all_
@@ -102,7 +103,7 @@ def cut_off_holders(stack, base):
 def a_holder_is_paused_before_its_successor_runs_and_then_killed(base):
     with contextlib.ExitStack() as stack:
         sites, holders = cut_off_holders(stack, base)
-        hidden = Site(stack, base)
+        hidden = CabledMounts(stack, base)
         holders.append((hidden, hidden.hold(hidden.far("compacted"), "d")))
         reader = hidden.hold(hidden.far("shared"), "e", "--shared")
         for site in (*sites, hidden):
@@ -161,7 +162,7 @@ def a_holder_outlasts_a_lost_quorum_and_a_reload_and_its_parent_sees_no_stop(bas
 @test(limit=120, needs=(*NEEDS, "strace"))
 def a_holder_that_is_traced_or_stopped_by_others_continues_unless_they_keep_it_stopped(base):
     with contextlib.ExitStack() as stack:
-        site = Site(stack, base)
+        site = CabledMounts(stack, base)
         far, second = site.far("far"), site.far("second")
         traced = site.hold(far, "traced", inner=("strace", "-f", "-o", "/dev/null"))
         twice = site.hold(far, "twice", inner=("flock", second.app + "/other"))
@@ -188,7 +189,7 @@ def a_holder_that_is_traced_or_stopped_by_others_continues_unless_they_keep_it_s
 def a_holder_runs_on_while_the_network_is_down_on_purpose(base):
     own_interface("down")
     with contextlib.ExitStack() as stack:
-        site = Site(stack, base)
+        site = CabledMounts(stack, base)
         holder = site.hold(site.far("far"), "a")
         site.cable.cut()
         take(site.near + "/a")
@@ -242,7 +243,7 @@ def the_locks_of_a_stopped_member_last_as_long_as_their_holders(base):
 @test(limit=120, needs=NEEDS)
 def the_holders_of_a_stopped_mount_are_paused_if_it_is_cut_off(base):
     with contextlib.ExitStack() as stack:
-        site = Site(stack, base)
+        site = CabledMounts(stack, base)
         early, late = site.far("early"), site.far("late", True)
         holders = [site.hold(early, "a"), site.hold(late, "b")]
         expect_equal(early.stop(), 0)
@@ -261,12 +262,12 @@ def the_holders_of_a_stopped_mount_are_paused_if_it_is_cut_off(base):
 @test(limit=120, needs=NEEDS)
 def locks_outlast_a_long_restart_and_a_stop_of_the_only_member(base):
     with contextlib.ExitStack() as stack:
-        site = Site(stack, base)
+        site = CabledMounts(stack, base)
         mount = Remote(site.base, site.server.endpoint, "kept", rig.PATIENT)
         service = stack.enter_context(Service(mount))
         mount.app = site.start(mount).root + "/app"
         service.wait_until_stored()
-        single = site.start(rig.Node(rig.directory(base), mounts=("m",), mount_options=rig.PATIENT).serve_clients())
+        single = site.start(Member(rig.directory(base), mounts=("m",), mount_options=rig.PATIENT).serve_clients())
         holders = [site.hold(mount, "a"), Holder(single.base, single.mounts[0] + "/b")]
         service.end(signal.SIGTERM)
         single.stop()
@@ -287,7 +288,7 @@ def with_passwords_a_keeper_needs_no_login_until_roots_password_changes(base):
     with contextlib.ExitStack() as stack:
         members, holders = [], []
         for _ in range(2):
-            member = Server(rig.directory(base), arguments=("--bcrypt-cost", "4"))
+            member = standalone(rig.directory(base), arguments=("--bcrypt-cost", "4"))
             member.mounts = [rig.directory(member.base)]
             stack.enter_context(contextlib.closing(member)).start()
             for words in ("user add root:pw", "user grant-role root root", "auth enable"):

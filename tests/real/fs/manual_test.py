@@ -11,7 +11,8 @@ import shutil
 import subprocess
 import sys
 
-from harness import ROOT, calls, rig, served, tap
+from harness import ROOT, calls, cluster, rig, tap
+from harness.member import Member
 from harness.tap import expect, expect_equal, test
 
 PAGES = ("reference/FILESYSTEM", "reference/MOUNT-OPTIONS", "reference/INOTIFY", "reference/CONTROL", "guides/LOCKS",
@@ -25,13 +26,13 @@ def text_of(path):
 
 
 def run_examples(base, steps):
-    member = served.members_of(base, 1)[0]
+    member = cluster.members_of(base, 1)[0]
     member.mounts = [os.path.join(base, "m")]
     os.mkdir(member.mounts[0])
     env = {"PATH": os.path.dirname(rig.keelfs()) + ":" + os.environ["PATH"],
            "ETCDCTL_ENDPOINTS": member.url, "ETCDCTL_COMMAND_TIMEOUT": "60s", **rig.SANITIZERS}
     script = "".join("%s\necho '%s'\n" % (command, END) for command, _ in steps)
-    with served.Running([member]):
+    with cluster.running([member]):
         tap.wait_until(lambda: has_authors(member.mounts[0]), 30, "the newest format")
         done = subprocess.run(["bash", "-ec", script], cwd=member.mounts[0], env=env, stdin=subprocess.DEVNULL,
                               stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
@@ -79,7 +80,7 @@ def the_noopen_example_makes_only_the_named_mount_read_only(base):
     writable, read_only = base + "/cluster", base + "/cluster-ro"
     os.mkdir(writable)
     os.mkdir(read_only)
-    member = rig.Node(base, mounts=(), arguments=shown.replace("/cluster", writable).split())
+    member = Member(base, mounts=(), arguments=shown.replace("/cluster", writable).split())
     try:
         member.start()
         calls.put(writable + "/f", b"v")

@@ -8,6 +8,7 @@ import random
 import subprocess
 
 from harness import calls, rig, tap
+from harness.member import Member
 from harness.tap import expect, expect_equal, test
 
 
@@ -238,7 +239,7 @@ def trees_with_any_names_are_copied_in_and_out(tree):
 @test()
 def a_mount_may_show_a_prefix_only(tree):
     """-o prefix=/p/: keys under it, and nothing else."""
-    node = rig.Node(base=os.path.join(tree.node.base, "prefixed"), mounts=("m",), mount_options="prefix=/p/")
+    node = Member(base=os.path.join(tree.node.base, "prefixed"), mounts=("m",), mount_options="prefix=/p/")
     try:
         node.start()
         calls.put(os.path.join(node.mounts[0], "x"), b"v")

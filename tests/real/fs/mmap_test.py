@@ -12,6 +12,7 @@ import subprocess
 from harness import calls, cluster, inotify, rig, tap
 from harness.calls import put, read
 from harness.mapper import PAGE, Program, need_shared_mappings, wait_until_unmapped
+from harness.member import Member
 from harness.tap import expect, expect_equal, test
 
 
@@ -25,7 +26,7 @@ def files(tree, name, value=b"." * 2 * PAGE):
 
 @contextlib.contextmanager
 def mounted_with(options):
-    node = rig.Node(mount_options=",".join(filter(None, (rig.PATIENT, options))))
+    node = Member(mount_options=",".join(filter(None, (rig.PATIENT, options))))
     try:
         node.start()
         yield rig.Tree(*node.mounts, node)

@@ -9,6 +9,7 @@ import re
 import subprocess
 
 from harness import rig, tap, waits
+from harness.member import Member
 from harness.tap import expect, expect_equal, test
 
 WEB, SQL, STRANGER = 4001, 4002, 4003
@@ -23,7 +24,7 @@ class Served:
         os.chmod(base, 0o755)
         self.map = os.path.join(base, "users")
         self.write_map("0 root\n%d web\n%d sql\n* -\n" % (WEB, SQL))
-        self.node = rig.Node(base, mounts=("a", "b"), arguments=(
+        self.node = Member(base, mounts=("a", "b"), arguments=(
             "--listen-client-urls", "http://127.0.0.1:0", "--advertise-client-urls", "http://127.0.0.1:1",
             "--bcrypt-cost", "4"), mount_options="allow_other,fmode=666,dmode=777,usermap=" + self.map)
         self.user: tuple[str, ...] = ()
@@ -137,7 +138,7 @@ def a_map_inside_a_mount_is_refused(base: str) -> None:
     os.makedirs(os.path.join(base, "a"))
     with open(os.path.join(base, "a", "users"), "w", encoding="utf-8") as f:
         f.write("* -\n")
-    node = rig.Node(base, mounts=("a", "b"), mount_options="usermap=%s/a/users" % base)
+    node = Member(base, mounts=("a", "b"), mount_options="usermap=%s/a/users" % base)
     try:
         node.spawn()
         expect(node.reap() != 0, "it started")

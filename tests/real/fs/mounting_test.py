@@ -11,6 +11,7 @@ import subprocess
 
 from harness import calls, remote, rig, tap, waits
 from harness.inotify import Watcher
+from harness.member import Member, standalone
 from harness.tap import expect, expect_equal, test
 
 NOBODY = 65534
@@ -28,7 +29,7 @@ def a_line_of_fstab_is_a_mount(base):
     rig.need_root("mount(8)")
     if subprocess.run(["unshare", "--mount", "true"], stderr=subprocess.DEVNULL).returncode != 0:
         raise tap.Skip("unshare --mount is not allowed here")
-    server = remote.Server(base=base)
+    server = standalone(base=base)
     server.start()
     sbin(base)
     tree = base + "/tree"
@@ -69,9 +70,8 @@ def mount_reports_why_it_failed(base):
 
 def both_kinds(base):
     """A member with a mount, and a mount of it by another process."""
-    node = remote.Server(base=base)
-    node.mounts = [base + "/own"]
-    os.mkdir(node.mounts[0])
+    node = standalone(base=base)
+    node.add_mount(base + "/own")
     node.root = node.mounts[0]
     node.start()
     other = remote.Remote(base, node.endpoint)
@@ -102,11 +102,11 @@ def a_busy_mount_stays_whole_and_can_be_taken_away_lazily(base):
 
 @test(limit=120)
 def every_ordinary_signal_leaves_no_mount(base):
-    server = remote.Server(base=base)
+    server = standalone(base=base)
     server.start()
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT):
-        node = rig.Node(base=base, mounts=("own",), data=base + "/data%d" % number,
-                        arguments=["--listen-client-urls", ""])
+        node = Member(base=base, mounts=("own",), data=base + "/data%d" % number,
+                      arguments=["--listen-client-urls", ""])
         mount = remote.Remote(base, server.endpoint)
         for process in (node, mount):
             process.start()
@@ -121,7 +121,7 @@ def every_ordinary_signal_leaves_no_mount(base):
 
 @test(limit=60)
 def a_closed_terminal_leaves_no_mount(base):
-    server = remote.Server(base=base)
+    server = standalone(base=base)
     server.start()
     mount = remote.Remote(base, server.endpoint)
     pid, terminal = pty.fork()
@@ -136,7 +136,7 @@ def a_closed_terminal_leaves_no_mount(base):
 
 @test(limit=60)
 def a_killed_mount_is_replaced_by_the_next_one(base):
-    server = remote.Server(base=base)
+    server = standalone(base=base)
     server.start()
     mount = remote.Remote(base, server.endpoint)
     mount.start()
@@ -172,7 +172,7 @@ def start_many_events(server):
 
 
 def serving(base):
-    server = remote.Server(base=base, arguments=["--max-txn-ops", "4000"])
+    server = standalone(base=base, arguments=["--max-txn-ops", "4000"])
     server.start()
     return server
 

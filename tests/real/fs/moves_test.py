@@ -8,12 +8,13 @@ import os
 import time
 
 from harness import calls, remote, rig, tap
+from harness.member import standalone
 from harness.tap import expect_equal, test
 
 
 def directions(base):
     """Yields the mount that uses a fresh directory, the mount that moves things in it, and a function that puts a key."""
-    server = remote.Server(base=base, arguments=["--mount", base + "/own", "--mount-options", rig.PATIENT])
+    server = standalone(base=base, arguments=["--mount", base + "/own", "--mount-options", rig.PATIENT])
     os.mkdir(base + "/own")
     other = remote.Remote(base, server.endpoint, "other", rig.PATIENT)
     for process in server, other:
@@ -135,7 +136,7 @@ def getcwd_works_although_the_old_name_was_looked_up_during_the_move(base):
 @test(limit=60)
 def changes_that_were_compacted_end_the_old_directory_and_fail_writes(base):
     """The mount receives only the result of `mv spool done; mkdir spool; mv log log.1`."""
-    server = remote.Server(base=base)
+    server = standalone(base=base)
     mount = remote.Remote(base, server.endpoint, "m", rig.PATIENT)
     for process in server, mount:
         process.start()
@@ -143,7 +144,7 @@ def changes_that_were_compacted_end_the_old_directory_and_fail_writes(base):
     calls.put(mount.root + "/log", b"old")
     spool, log = os.open(mount.root + "/spool", os.O_RDONLY), os.open(mount.root + "/log", os.O_WRONLY | os.O_APPEND)
     server.stop()
-    elsewhere = remote.Server(base=base)
+    elsewhere = standalone(base=base)
     other = remote.Remote(base, elsewhere.endpoint, "other", rig.PATIENT)
     for process in elsewhere, other:
         process.start()

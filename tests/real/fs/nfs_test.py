@@ -13,6 +13,7 @@ import tempfile
 
 from harness import rig, tap
 from harness.calls import put, read
+from harness.member import Member
 from harness.tap import expect, expect_equal, test
 
 TOP = "/run/exports"
@@ -133,7 +134,7 @@ class Exports(rig.NoNode):
         if "KEELFS_GUEST" not in os.environ or not os.path.exists("/usr/sbin/rpc.nfsd"):
             tap.skip_all("needs nfs-kernel-server, and the nfsd of a guest of tests/kernel/run")
         super().__init__()
-        self.nodes = {name: rig.Node(mounts=[f"{TOP}/{name}"], mount_options=how) for name, how in MOUNTS.items()}
+        self.nodes = {name: Member(mounts=[f"{TOP}/{name}"], mount_options=how) for name, how in MOUNTS.items()}
         for node in self.nodes.values():
             node.start(60)
         subprocess.run(["bash", "-ec", SERVER], check=True)

@@ -15,16 +15,17 @@ import stat
 import subprocess
 import time
 
-from harness import cached, calls, cluster, handover, metrics, remote, rig, served, tap, waits
+from harness import cached, calls, cluster, commands, handover, metrics, remote, rig, tap, waits
 from harness.inotify import Watcher
+from harness.member import Member, standalone
 from harness.relay import Relay
-from harness.remote import Remote, Server
+from harness.remote import Remote
 from harness.tap import expect, expect_equal, test
 
 NOBODY = 65534
 
 
-class Site(contextlib.ExitStack):
+class NoopenMount(contextlib.ExitStack):
     """A member with an ordinary mount `w`, and a noopen mount `r` of the member or of `keelfs mount`."""
 
     def __init__(self, base, kind, options="", consistency="serializable", round_trip_s=0):
@@ -33,7 +34,7 @@ class Site(contextlib.ExitStack):
         os.chmod(base, 0o755)
         self.kind, self.consistency = kind, consistency
         is_linearizable = consistency == "linearizable"
-        self.server = self.daemon = Server(base="%s/%s-%s" % (base, kind, consistency))
+        self.server = self.daemon = standalone(base="%s/%s-%s" % (base, kind, consistency))
         self.w, self.r = self.server.base + "/w", self.server.base + "/r"
         os.makedirs(self.w)
         os.makedirs(self.r)
@@ -62,8 +63,7 @@ class Site(contextlib.ExitStack):
         return super().__exit__(kind, *more)
 
     def run(self, *words):
-        done = remote.run("--endpoints", self.server.endpoint, "--command-timeout=%ds" % (10 * tap.SLOW), *words)
-        expect_equal(done.returncode, 0, "%s: %s" % (words, done.stderr))
+        commands.output(self.server, *words)
 
     def compact(self):
         self.run("compaction", "--physical", str(calls.revision(self.w)))
@@ -88,7 +88,7 @@ def on_sites(consistencies, body):
     def run(base):
         for consistency in consistencies:
             for kind in ("member", "remote"):
-                with Site(base, kind, consistency=consistency) as site:
+                with NoopenMount(base, kind, consistency=consistency) as site:
                     body(site)
     return run
 
@@ -444,7 +444,7 @@ def a_reload_keeps_values_and_watches_and_a_crash_is_survived(base):
 
 
 def reload_and_crash(base, consistency):
-    with Site(base, "member", consistency=consistency) as site, contextlib.closing(Watcher()) as watcher:
+    with NoopenMount(base, "member", consistency=consistency) as site, contextlib.closing(Watcher()) as watcher:
         site.put("d/f", b"old")
         site.put("d/same", b"same")
         with open(site.r + "/d/f", "rb", buffering=0) as old, open(site.r + "/d/same", "rb", buffering=0) as same:
@@ -478,7 +478,7 @@ def reload_and_crash(base, consistency):
 
 @test(limit=120)
 def a_prefix_follows_a_restore_and_starts_from_its_cache(base):
-    with Site(base, "remote", "prefix=/app/,cache_dir=%s/cache" % base) as site:
+    with NoopenMount(base, "remote", "prefix=/app/,cache_dir=%s/cache" % base) as site:
         site.put("app/d/kept", b"kept")
         site.server.stop()
         shutil.copytree(site.server.data, base + "/backup")
@@ -514,7 +514,7 @@ def a_user_follows_its_prefix_over_tls(base):
                         *["-CA", "ca.crt", "-CAkey", "ca.key", "-addext", "subjectAltName=IP:127.0.0.1"] * (name != "ca")],
                        cwd=base, check=True, capture_output=True)
     tls = ["--cacert", base + "/ca.crt", "--cert", base + "/client.crt", "--key", base + "/client.key"]
-    server = Server(base=base, scheme="https", arguments=[
+    server = standalone(base=base, scheme="https", arguments=[
         "--cert-file", base + "/server.crt", "--key-file", base + "/server.key", "--trusted-ca-file", base + "/ca.crt",
         "--client-cert-auth", "--bcrypt-cost", "4"])
     mount = Remote(base, server.endpoint, "r", "noopen,prefix=/app/," + rig.PATIENT, tls + ["--user", "web:secret"])
@@ -552,7 +552,7 @@ def a_user_follows_its_prefix_over_tls(base):
 @test(limit=120, needs=("etcd",), soak="starts stock etcd")
 def stock_etcd_is_followed(base):
     rig.need_root("noopen")
-    server = Server(base=base, kind="etcd")
+    server = standalone(base=base, kind="etcd")
     mount = Remote(base, server.endpoint, mount_options="noopen")
     with contextlib.closing(server), contextlib.closing(mount):
         server.start()
@@ -584,7 +584,7 @@ def without_a_quorum_the_last_state_is_read(base):
 @test(limit=120, soak="waits for a snapshot")
 def a_snapshot_updates_what_is_cached(base):
     rig.need_root("noopen")
-    members = served.members_of(base, 3, ["--snapshot-catchup-entries=10"])
+    members = cluster.members_of(base, 3, ["--snapshot-catchup-entries=10"])
     reader, writer, third = members
     reader.arguments += ["--mount-options", "noopen"]
     r, w = base + "/r", base + "/w"
@@ -595,7 +595,7 @@ def a_snapshot_updates_what_is_cached(base):
     def run(member, *words):
         tap.wait_until(lambda: remote.run("--endpoints", member.url, *words).returncode == 0, 60, words[0])
 
-    with served.Running(members):
+    with cluster.running(members):
         for key in ("/d/changed", "/d/removed", "/d/kept", "/e/kept"):
             run(writer, "put", key, "old")
         wait_for(r + "/e/kept", b"old")
@@ -699,7 +699,7 @@ def a_linearizable_mount_shows_each_change_at_once(site):
 @test(limit=120)
 def a_lease_on_a_name_hides_no_change_of_the_times(base):
     """In a busy tree, a remote mount leases only a directory's name. A write in that directory does not wait."""
-    with Site(base, "remote", consistency="linearizable", round_trip_s=0.006) as site:
+    with NoopenMount(base, "remote", consistency="linearizable", round_trip_s=0.006) as site:
         site.put("d/busy/f", b"")
         for n in range(8):
             calls.put(site.w + "/d/busy/f", b"%d" % n)
@@ -719,7 +719,7 @@ def a_directory_that_gets_no_lookup_has_its_current_permissions(base):
     def open_listing(directory):
         os.close(os.open(".", os.O_RDONLY | os.O_DIRECTORY, dir_fd=directory))
 
-    with Site(base, "remote", consistency="linearizable", round_trip_s=0.01) as site:
+    with NoopenMount(base, "remote", consistency="linearizable", round_trip_s=0.01) as site:
         for name in ("", "d/"):
             site.put(name + "f", b"v")
             inside = os.open(site.r + "/" + name, os.O_PATH)
@@ -740,7 +740,7 @@ def a_file_whose_attributes_keep_changing_is_closed_at_once(base):
             os.utime(site.w + "/f")
 
     stop = ctypes.c_int.from_buffer(mmap.mmap(-1, 4))
-    with Site(base, "remote", consistency="linearizable") as site:
+    with NoopenMount(base, "remote", consistency="linearizable") as site:
         site.put("f", b"secret")
         touchers, reads = [calls.in_child(touch) for _ in range(3)], 0
         for _ in range(1000):
@@ -763,7 +763,7 @@ def a_program_whose_attributes_keep_changing_runs_without_read_permission(base):
         subprocess.run([path], check=True)
 
     stop = ctypes.c_int.from_buffer(mmap.mmap(-1, 4))
-    with Site(base, "member", consistency="linearizable") as site:
+    with NoopenMount(base, "member", consistency="linearizable") as site:
         site.put("true", calls.read("/bin/true"))
         os.stat(site.r + "/true")
         os.chmod(site.w + "/true", 0o711)
@@ -781,7 +781,7 @@ def without_range_leases_a_name_takes_one_round_trip(base):
         os.stat(site.r + "/a/b/f")
         return site.relay.round_trips - before
 
-    with Site(base, "remote", "kernel_cache=off", "linearizable", round_trip_s=0.002) as site:
+    with NoopenMount(base, "remote", "kernel_cache=off", "linearizable", round_trip_s=0.002) as site:
         site.put("a/b/f", b"v")
         tap.wait_until(lambda: round_trips() == 3, 20, "three round trips")
 
@@ -789,7 +789,7 @@ def without_range_leases_a_name_takes_one_round_trip(base):
 @test(limit=120)
 def a_new_remote_mount_shows_the_times_of_directories(base):
     """No key tells when another one was deleted."""
-    with Site(base, "remote", consistency="linearizable") as site:
+    with NoopenMount(base, "remote", consistency="linearizable") as site:
         site.daemon.stop()
         for name in ("kept", "removed"):
             site.run("put", "/d/" + name, "v")
@@ -865,7 +865,7 @@ def a_reload_refuses_to_make_a_mount_linearizable(base):
 
     rig.need_root("noopen")
     configure("serializable")
-    with contextlib.closing(rig.Node(base=base, mounts=("m",), arguments=["--config-file", base + "/member.yaml"])) as node:
+    with contextlib.closing(Member(base=base, mounts=("m",), arguments=["--config-file", base + "/member.yaml"])) as node:
         node.start()
         configure("linearizable")
         os.kill(node.pid, signal.SIGUSR2)

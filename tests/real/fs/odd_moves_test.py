@@ -11,6 +11,7 @@ import random
 from harness import calls, h2, remote, rig, tap
 from harness.h2 import bytes_field as field
 from harness.inotify import Watcher
+from harness.member import standalone
 from harness.tap import expect, expect_equal, expect_rate, test
 
 NAMES = (b"a", b"ab", b"b")
@@ -39,15 +40,12 @@ def fields(message):
         yield tag >> 3, data.read(value) if tag & 7 == 2 else value
 
 
-class Site(contextlib.ExitStack):
+class Views(contextlib.ExitStack):
     """A server, a remote mount of everything and one of /w/a/; and the server's own mount if it is of this release."""
 
     def __init__(self, base, binary=None):
         super().__init__()
-        server = remote.Server(base=base)
-        server.binary, server.mounts = binary, [] if binary else [base + "/own"]
-        for path in server.mounts:
-            os.mkdir(path)
+        server = standalone(base, mounts=[] if binary else ["own"], binary=binary)
         self.processes = [server, remote.Remote(base, server.endpoint, "all", rig.PATIENT),
                           remote.Remote(base, server.endpoint, "part", "prefix=/w/a/," + rig.PATIENT)]
         for process in self.processes:
@@ -149,7 +147,7 @@ def explore(site):
 
 @test(limit=600)
 def mounts_follow_every_move_that_the_store_accepts(base):
-    with Site(base) as site:
+    with Views(base) as site:
         explore(site)
 
 
@@ -159,7 +157,7 @@ def a_large_move_of_files_costs_no_more_than_their_number(base):
     def seconds():
         with open("/proc/%d/stat" % site.server.pid) as f:
             return sum(map(int, f.read().rpartition(")")[2].split()[11:13])) / os.sysconf("SC_CLK_TCK")
-    with Site(base) as site:
+    with Views(base) as site:
         count = 40000
         began = seconds()
         for first in range(0, count, 100):

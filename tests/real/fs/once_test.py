@@ -12,9 +12,10 @@ import subprocess
 import threading
 import time
 
-from harness import calls, group, rig, tap
+from harness import calls, cluster, rig, tap
+from harness.member import standalone
 from harness.relay import Relay
-from harness.remote import Remote, Server
+from harness.remote import Remote
 from harness.tap import expect, expect_equal, test
 
 
@@ -65,10 +66,10 @@ def intercepted(base, kind="keelfs"):
             process.start()
             return process
         if kind == "keelfs":
-            member = started(group.Member(base, "n1"))
-            port, near = member.client, member.root
+            member = started(cluster.newcomer(base, "n1"))
+            port, near = member.port, member.root
         else:
-            server = started(Server(base=base, kind=kind))
+            server = started(standalone(base=base, kind=kind))
             port, near = server.port, started(Remote(base, server.endpoint, "near", rig.PATIENT)).root
         relay = Interceptor(port)
         yield near, started(Remote(base, relay.endpoint, "far", rig.PATIENT)).root, relay
@@ -217,13 +218,13 @@ def four_remote_mounts_append_through_kills(base):
     kills, seed = int(os.environ.get("KILLS", 50)), int(os.environ.get("SEED", time.time()))
     chance = random.Random(seed)
     tap.note("SEED=%d" % seed)
-    with group.Group(base) as g, contextlib.ExitStack() as stack:
+    with cluster.Cluster(base, 0) as g, contextlib.ExitStack() as stack:
         g.together(["n1", "n2", "n3"])
         calls.put(g.all[0].root + "/log", b"")
         shells = {}
         for ms in (0, 10, 40, 100):
             name = "r%d" % ms
-            mount = Remote(base, ",".join(Relay(m.client, ms / 1000).endpoint for m in g.all), name,
+            mount = Remote(base, ",".join(Relay(m.port, ms / 1000).endpoint for m in g.all), name,
                            "timeout=%ds" % (5 * tap.SLOW))
             stack.callback(mount.close)
             mount.start()

@@ -9,10 +9,11 @@ import re
 import subprocess
 import time
 
-from harness import ROOT, accounts, handover, remote, rig, tap
+from harness import ROOT, accounts, handover, rig, tap
 from harness.accounts import MARK, make, name_id, owner, shell, stored
 from harness.browser import Browser
 from harness.calls import errno_of, in_child, join, put, read, revision
+from harness.member import standalone
 from harness.tap import expect, expect_equal, test
 
 SVC = name_id("svc")
@@ -87,7 +88,7 @@ def the_setting_reaches_mounts_snapshots_and_standbys(base):
     with accounts.two_machines(base, owners="numbers") as (one, two):
         make(one.root + "/key", 961)
         os.mkdir(base + "/site")
-        with contextlib.closing(remote.Server(base + "/site")) as site:
+        with contextlib.closing(standalone(base + "/site")) as site:
             site.start()
             mirror = rig.Process([rig.keelfs(), "make-mirror", "--standby", "--endpoints", one.endpoint, site.endpoint],
                                  stdout=subprocess.DEVNULL, preexec_fn=rig.die_with_parent)
@@ -265,7 +266,7 @@ def a_mirror_keeps_the_names_and_the_mark(base):
     with share(base) as (one, _):
         make(one.app + "/key", 961)
         os.mkdir(base + "/site")
-        with contextlib.closing(remote.Server(base + "/site")) as site:
+        with contextlib.closing(standalone(base + "/site")) as site:
             site.start()
             mirror = rig.Process([rig.keelfs(), "make-mirror", "--endpoints", one.endpoint, site.endpoint],
                                  stdout=subprocess.DEVNULL, preexec_fn=rig.die_with_parent)

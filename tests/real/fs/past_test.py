@@ -9,6 +9,7 @@ import os
 import subprocess
 
 from harness import calls, etcdctl, rig, tap, waits
+from harness.member import Member
 from harness.tap import expect, expect_equal, test
 
 TREE = """
@@ -68,7 +69,7 @@ def a_revision_is_a_directory(tree):
 
 @test(limit=60, needs=("etcdctl",))
 def compacted_and_future_revisions_are_refused(_tree):
-    node = rig.Node(mounts=("m",)).serve_clients()
+    node = Member(mounts=("m",)).serve_clients()
     root = node.mounts[0]
     at = root + "/.keelfs/at/"
     try:
@@ -185,8 +186,8 @@ def the_history_and_the_log_enforce_a_files_mode(tree):
     rig.need_root("becoming another user")
     os.chmod(tree.node.base, 0o755)
     for consistency in ("serializable", "linearizable"):
-        node = rig.Node(base=tree.node.base + "/" + consistency, mounts=("m",),
-                        mount_options="allow_other,consistency=" + consistency)
+        node = Member(base=tree.node.base + "/" + consistency, mounts=("m",),
+                      mount_options="allow_other,consistency=" + consistency)
         try:
             os.makedirs(node.base, exist_ok=True)
             os.chmod(node.base, 0o755)

@@ -12,6 +12,7 @@ import tempfile
 
 from harness import calls, inotify, remote, rig, tap
 from harness.handover import hand_over
+from harness.member import standalone
 from harness.tap import expect, expect_equal, test
 
 EMACS = ("emacs -Q --batch --eval '(setq backup-enable-predicate (lambda (name) t) %s)' f "
@@ -32,7 +33,7 @@ class Application:
 
     def __init__(self, base, kind, options):
         options = ",".join(filter(None, (rig.PATIENT, "keys=plain", options)))
-        self.server = remote.Server(base, "etcd" if kind == "etcd" else "keelfs")
+        self.server = standalone(base, "etcd" if kind == "etcd" else "keelfs")
         self.processes = [self.server]
         self.root = os.path.join(base, "m")
         self.watch = None

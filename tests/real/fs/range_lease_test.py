@@ -12,7 +12,7 @@ import sys
 import threading
 import time
 
-from harness import ROOT, calls, metrics, release, remote, rig, served, tap
+from harness import ROOT, calls, cluster, metrics, release, remote, rig, served, tap
 from harness.ports import free_ports
 from harness.tap import expect, expect_equal, test
 
@@ -66,7 +66,7 @@ def lease(members, read):
 
 @test(limit=180)
 def a_mount_of_any_member_rarely_asks(base):
-    with served.Running(served.members_of(base, 3)) as members:
+    with cluster.running(cluster.members_of(base, 3)) as members:
         put(members[0], "/etc/app/file")
         for member, options, path in zip(members, ("", "consistency=available", "prefix=/etc/app/"),
                                          ("/etc/app/file", "/etc/app/file", "/file")):
@@ -81,7 +81,7 @@ def an_old_listing_serves_the_look_ups_of_its_files(base):
 
     def reads():
         return sum(total(members, "grpc_server_started_total", method) for method in ('"Range"', '"Txn"'))
-    with served.Running(served.members_of(base, 1)) as members, mounted(base, members[0], "far") as root:
+    with cluster.running(cluster.members_of(base, 1)) as members, mounted(base, members[0], "far") as root:
         subprocess.run("mkdir -p d/e; touch d/e/f$(seq -s ' d/e/f' 100); chmod 600 d/e/f7", shell=True, cwd=root, check=True)
         put(members[0], "/d/e/bare/key")
         wanted, then = listing(root + "/d/e"), calls.revision(root)
@@ -107,7 +107,7 @@ def old_files_share_the_requests_for_their_values(base):
         return reads() - before < 30
 
     old = {"f%d" % n: b"%d\n" % n * n for n in range(100)}
-    with served.Running(served.members_of(base, 1)) as members, mounted(base, members[0], "far") as root:
+    with cluster.running(cluster.members_of(base, 1)) as members, mounted(base, members[0], "far") as root:
         os.mkdir(root + "/d")
         for name, value in old.items():
             calls.put(root + "/d/" + name, value)
@@ -142,7 +142,7 @@ def another_users_old_files_need_few_requests_and_close_at_once(base):
 
     rig.need_root("another user")
     os.chmod(base, 0o755)
-    with served.Running(served.members_of(base, 1)) as members, \
+    with cluster.running(cluster.members_of(base, 1)) as members, \
             mounted(base, members[0], "w", "kernel_cache=off") as w, mounted(base, members[0], "r", "allow_other", 10) as r:
         subprocess.run("for d in a b c e g; do mkdir -p $d/d; touch $d/d/f; done; touch top; mkdir x; ln c/d/f x/link",
                        shell=True, cwd=w, check=True, umask=0o022)
@@ -172,7 +172,7 @@ def reading_a_changed_file_takes_three_requests_at_any_depth(base):
         return is_recent and total(members, *words) - before <= 1 + 3  # the put, and the read
 
     path, words = "/a/b/c/d/e/f/g/file", ("grpc_server_started_total", '"etcdserverpb.KV"')
-    with served.Running(served.members_of(base, 1)) as members, mounted(base, members[0], "r", "", 5) as r:
+    with cluster.running(cluster.members_of(base, 1)) as members, mounted(base, members[0], "r", "", 5) as r:
         put(members[0], path)
         calls.read(r + path)
         tap.wait_until(is_cheap, 60, "a read with at most three requests")
@@ -183,7 +183,7 @@ def a_directory_without_a_lookup_is_closed_at_once(base):
     """Such are the root and a working directory. The reader learns of the chmod while it opens the directory."""
     rig.need_root("another user")
     os.chmod(base, 0o755)
-    with served.Running(served.members_of(base, 1)) as members, \
+    with cluster.running(cluster.members_of(base, 1)) as members, \
             mounted(base, members[0], "w") as w, mounted(base, members[0], "r", "", 20) as r:
         put(members[0], "/file")
         expect_equal(os.listdir(r), ["file"])
@@ -206,7 +206,7 @@ def no_change_is_missed(base):
         except FileNotFoundError:
             return errno.ENOENT
 
-    with served.Running(served.members_of(base, 1)) as members, \
+    with cluster.running(cluster.members_of(base, 1)) as members, \
             mounted(base, members[0], "w", "kernel_cache=off") as w, mounted(base, members[0], "r", "", 5) as r:
         for name in "abcdefgh":
             os.makedirs("%s/%s/d" % (w, name))
@@ -232,7 +232,7 @@ def no_change_is_missed(base):
 
 @test(limit=180)
 def only_writes_to_the_directory_that_is_read_wait(base):
-    with served.Running(served.members_of(base, 1)) as members, \
+    with cluster.running(cluster.members_of(base, 1)) as members, \
             mounted(base, members[0], "w", "kernel_cache=off") as w, mounted(base, members[0], "r", "", 5) as r:
         def delays(change, *arguments):
             lease(members, lambda: calls.read(r + "/read/file"))
@@ -250,7 +250,7 @@ def only_writes_to_the_directory_that_is_read_wait(base):
 
 @test(limit=180)
 def a_mount_does_not_wait_for_its_own_leases(base):
-    with served.Running(served.members_of(base, 3)) as members:
+    with cluster.running(cluster.members_of(base, 3)) as members:
         put(members[0], "/etc/file")  # activates the newest format
         for member in members:
             with mounted(base, member, "m" + member.name, "prefix=/%s/" % member.name) as root:
@@ -277,7 +277,7 @@ def a_mount_waits_after_it_has_attached_an_etcd_lease(base):
         return total(members, DELAYED) > before
 
     numbers = itertools.count()
-    with served.Running(served.members_of(base, 1)) as members, mounted(base, members[0], "m", "", 2) as root:
+    with cluster.running(cluster.members_of(base, 1)) as members, mounted(base, members[0], "m", "", 2) as root:
         os.mkdir(root + "/app")
         tap.wait_until(delays, 60, "a delayed write")
 
@@ -302,9 +302,9 @@ def mounts_and_members_of_the_previous_release_miss_no_change(base):
 
     old = release.build()
     numbers = itertools.count()
-    members = served.members_of(base, 2)
+    members = cluster.members_of(base, 2)
     for members[1].binary in (old, members[0].binary):
-        with served.Running(members):
+        with cluster.running(members):
             put(members[0], "/app/file")
             check(members)
 
@@ -321,7 +321,7 @@ def a_busy_file_slows_only_its_own_directory(base):
                 os.stat(r + "/app/conf/file")
         return total(members, *words) - before
 
-    with served.Running(served.members_of(base, 1)) as members, \
+    with cluster.running(cluster.members_of(base, 1)) as members, \
             mounted(base, members[0], "w", "kernel_cache=off") as w, mounted(base, members[0], "r", "", 2) as r:
         for name in ("conf", "state"):
             os.makedirs(w + "/app/" + name)
@@ -355,7 +355,7 @@ def a_long_path_beside_a_busy_file_stays_leased(base):
         return time.monotonic() - began < 20 * 0.01
 
     path, stop = "/d" * 20, threading.Event()
-    with served.Running(served.members_of(base, 1)) as members, \
+    with cluster.running(cluster.members_of(base, 1)) as members, \
             mounted(base, members[0], "w", "kernel_cache=off") as w, mounted(base, members[0], "r", "", 5) as r:
         os.makedirs(w + path + "/conf")
         calls.put(w + path + "/conf/file", b"")
@@ -374,7 +374,7 @@ def a_denied_write_stays_out_of_the_log(base):
     def ctl(member, user, words):
         return remote.run("--endpoints", member.url, "--command-timeout", "60s", *user.split(), *words.split())
 
-    with served.Running(served.members_of(base, 3, ("--bcrypt-cost", "4"))) as members:
+    with cluster.running(cluster.members_of(base, 3, ("--bcrypt-cost", "4"))) as members:
         for words in ("user add root:pw", "user grant-role root root", "user add guest:pw", "auth enable"):
             expect_equal(ctl(members[0], "", words).returncode, 0, words)
         for member in members:
@@ -386,7 +386,7 @@ def a_denied_write_stays_out_of_the_log(base):
 
 
 def expect_no_leases(base, members, options=""):
-    with served.Running(members):
+    with cluster.running(members):
         put(members[0], "/etc/file")
         for member in members:
             with mounted(base, member, "m" + member.name, options) as root:
@@ -396,12 +396,12 @@ def expect_no_leases(base, members, options=""):
 
 @test(limit=120)
 def every_name_is_confirmed_without_the_kernel_cache(base):
-    expect_no_leases(base, served.members_of(base, 1), "kernel_cache=off")
+    expect_no_leases(base, cluster.members_of(base, 1), "kernel_cache=off")
 
 
 @test(limit=120)
 def every_name_is_confirmed_if_a_member_has_no_read_leases(base):
-    members = served.members_of(base, 2)
+    members = cluster.members_of(base, 2)
     members[1].arguments = [*members[1].arguments, "--read-leases=false"]
     expect_no_leases(base, members)
 

@@ -7,7 +7,8 @@ import mmap
 import os
 import random
 
-from harness import calls, cluster, rig, tap, waits
+from harness import calls, cluster, tap, waits
+from harness.member import Member
 from harness.tap import expect, expect_equal, test
 
 
@@ -348,7 +349,7 @@ def a_directory_of_ten_thousand_lists_each_name_once(tree):
 def a_serializable_mount_catches_up_by_itself(tree):
     """The kernel caches names and attributes there; each change must take back
     exactly what it touched, or the cache would be wrong for good."""
-    node = rig.Node(base=tree.node.base + "/serializable", mount_options="consistency=serializable")
+    node = Member(base=tree.node.base + "/serializable", mount_options="consistency=serializable")
     try:
         node.start()
         a, b = node.mounts

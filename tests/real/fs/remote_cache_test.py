@@ -14,10 +14,11 @@ import subprocess
 import time
 import urllib.request
 
-from harness import calls, cluster, disks, remote, rig, tap
+from harness import calls, cluster, commands, disks, remote, rig, tap
 from harness.inotify import Watcher
+from harness.member import standalone
 from harness.ports import free_ports
-from harness.remote import Remote, Server
+from harness.remote import Remote
 from harness.tap import expect, expect_equal, test
 
 LONG = "/".join(["x" * 200] * 3)  # longer than a key of LMDB
@@ -40,7 +41,7 @@ def tree(root):
             for where, _, names in os.walk(root) for name in names}
 
 
-class Site(contextlib.ExitStack):
+class CachedMount(contextlib.ExitStack):
     """One server, and a mount of /app/ with a cache."""
 
     def __init__(self, base, kind="keelfs", binary=None, options="", cache=None):
@@ -48,8 +49,7 @@ class Site(contextlib.ExitStack):
         self.base, self.login = base, []
         self.cache = cache or base + "/var/cache"
         self.file = self.cache + "/cache.mdb"
-        self.server = Server(base=base, kind=kind, arguments=["--bcrypt-cost", "4"])
-        self.server.binary = binary
+        self.server = standalone(base=base, kind=kind, arguments=["--bcrypt-cost", "4"], binary=binary)
         self.callback(self.server.close)
         self.server.start()
         self.options = "prefix=/app/,cache_dir=%s,%s,%s" % (self.cache, rig.PATIENT, options)
@@ -64,9 +64,7 @@ class Site(contextlib.ExitStack):
 
     def run(self, *lines):
         for line in lines:
-            done = remote.run("--endpoints", self.server.endpoint, "--command-timeout=%ds" % (10 * tap.SLOW),
-                              *self.login, *line.split())
-            expect_equal(done.returncode, 0, "%s: %s" % (line, done.stderr))
+            commands.output(self.server, *self.login, *line.split())
 
     def reboot_offline(self):
         self.mount.kill()
@@ -122,13 +120,13 @@ def starts_from_the_cache_and_catches_up(site):
 
 @test(limit=120)
 def a_mount_starts_from_its_cache_and_catches_up_after_a_compaction(base):
-    with Site(base) as site:
+    with CachedMount(base) as site:
         starts_from_the_cache_and_catches_up(site)
 
 
 @test(limit=120, soak="the same in another mode")
 def a_serializable_mount_starts_from_its_cache(base):
-    with Site(base, options="consistency=serializable") as site:
+    with CachedMount(base, options="consistency=serializable") as site:
         site.run("put /app/f 1")
         site.mount.start()
         site.reboot_offline()
@@ -139,7 +137,7 @@ def a_serializable_mount_starts_from_its_cache(base):
 @test(limit=120, soak="the same with another server")
 def the_cache_works_with_stock_etcd(base):
     rig.need_program("etcd")
-    with Site(base, kind="etcd") as site:
+    with CachedMount(base, kind="etcd") as site:
         starts_from_the_cache_and_catches_up(site)
 
 
@@ -171,7 +169,7 @@ def an_available_mount_is_stale_while_its_member_has_no_quorum(base):
 
 @test(limit=120, soak="waits for timeouts")
 def endpoints_that_hang_do_not_delay_the_start(base):
-    with Site(base) as site, contextlib.ExitStack() as stack:
+    with CachedMount(base) as site, contextlib.ExitStack() as stack:
         site.run("put /app/f 1")
         site.mount.start()
         site.mount.kill()
@@ -188,7 +186,7 @@ def endpoints_that_hang_do_not_delay_the_start(base):
 
 @test(limit=120)
 def a_refused_user_loses_the_cache(base):
-    with Site(base) as site:
+    with CachedMount(base) as site:
         site.run("put /app/f 1", "user add root:r", "role add root", "user grant-role root root", "user add app:a",
                  "role add app", "user grant-role app app", "role grant-permission app read /app/ --prefix",
                  "auth enable")
@@ -212,7 +210,7 @@ def a_refused_user_loses_the_cache(base):
 @test(limit=120)
 def a_cache_that_is_damaged_or_foreign_is_discarded(base):
     rig.allow_crashes("keelfs-cache")
-    with Site(base) as site:
+    with CachedMount(base) as site:
         site.mount.start()
         state = {"f%d" % n: bytes([n]) * 300 * n for n in range(20)}
         for name, value in state.items():
@@ -249,7 +247,7 @@ def a_cache_that_is_damaged_or_foreign_is_discarded(base):
 @test(limit=120)
 def a_cache_that_cannot_follow_is_erased_and_rebuilt(base):
     rig.allow_crashes("keelfs-cache")
-    with Site(base, options="cache_max=100K") as site:
+    with CachedMount(base, options="cache_max=100K") as site:
         site.mount.start()
         calls.put(site.root + "/f", b"1")
         calls.put(site.root + "/large", b"x" * 200_000)
@@ -267,7 +265,7 @@ def a_cache_that_cannot_follow_is_erased_and_rebuilt(base):
 @test(limit=180, soak="needs a loop device")
 def a_full_disk_or_a_power_cut_never_shows_an_older_state(base):
     rig.need_root("loop devices")
-    with contextlib.closing(disks.Disk(base, megabytes=32)) as disk, Site(base, cache=disk.path + "/cache") as site:
+    with contextlib.closing(disks.Disk(base, megabytes=32)) as disk, CachedMount(base, cache=disk.path + "/cache") as site:
         site.mount.start()
         calls.put(site.root + "/f", b"1")
         disk.fill(0)
@@ -286,7 +284,7 @@ def a_full_disk_or_a_power_cut_never_shows_an_older_state(base):
 
 @test(limit=120)
 def a_restore_replaces_the_cache(base):
-    with Site(base) as site:
+    with CachedMount(base) as site:
         site.run("put /app/f old")
         site.server.stop()
         shutil.copytree(site.server.data, base + "/backup")
@@ -308,7 +306,7 @@ def a_restore_replaces_the_cache(base):
 @test(limit=120)
 def a_restore_is_noticed_although_revision_size_and_checksum_are_equal(base):
     lost, anew = "vrsvxkqp", "edknxurb"  # with the same CRC-32C
-    with Site(base) as site:
+    with CachedMount(base) as site:
         site.run("put /app/f old")
         site.server.stop()
         shutil.copytree(site.server.data, base + "/backup")
@@ -364,8 +362,8 @@ def make_certificate(base, name, subject, *more):
 def an_untrusted_server_does_not_erase_the_cache(base):
     make_certificate(base, "server", "server")
     shutil.copy(base + "/server.crt", base + "/ca.crt")
-    server = Server(base=base, scheme="https",
-                    arguments=["--cert-file", base + "/server.crt", "--key-file", base + "/server.key"])
+    server = standalone(base=base, scheme="https",
+                        arguments=["--cert-file", base + "/server.crt", "--key-file", base + "/server.key"])
     mount = Remote(base, server.endpoint, mount_options="cache_dir=%s/cache,%s" % (base, rig.PATIENT),
                    arguments=["--cacert", base + "/ca.crt"])
     with contextlib.closing(server), contextlib.closing(mount):
@@ -393,7 +391,7 @@ def an_untrusted_server_does_not_erase_the_cache(base):
 @test(limit=120)
 def a_stale_mount_does_not_wait_for_locks(base):
     """With this timeout, a call that waits exceeds the limit of the test."""
-    with Site(base, options="timeout=600s") as site:
+    with CachedMount(base, options="timeout=600s") as site:
         site.run("put /app/f 1")
         site.mount.start()
         site.server.kill()
@@ -448,7 +446,7 @@ def the_cache_belongs_to_the_subject_of_the_certificate(base):
     make("ca", "ca")
     make("server", "server", *signed)
     make("client", "web", *signed)
-    server = Server(base=base, scheme="https", arguments=[
+    server = standalone(base=base, scheme="https", arguments=[
         "--cert-file", base + "/server.crt", "--key-file", base + "/server.key", "--trusted-ca-file", base + "/ca.crt",
         "--client-cert-auth"])
     mount = Remote(base, server.endpoint, mount_options="cache_dir=%s/cache,%s" % (base, rig.PATIENT), arguments=[
@@ -478,7 +476,7 @@ def the_cache_belongs_to_the_subject_of_the_certificate(base):
 
 @test(limit=60, soak="waits for the lock")
 def unusable_cache_options_are_refused(base):
-    with Site(base) as site:
+    with CachedMount(base) as site:
         site.mount.start()
         os.mkdir(base + "/second")
         os.makedirs(base + "/shared/other")

@@ -12,8 +12,9 @@ import subprocess
 import time
 
 from harness import calls, cluster, remote, rig, tap
+from harness.member import standalone
 from harness.ports import free_ports
-from harness.remote import Remote, Server
+from harness.remote import Remote
 from harness.tap import expect, expect_equal, test
 
 TIMEOUT = "--command-timeout=%ds" % (10 * tap.SLOW)
@@ -37,7 +38,7 @@ def make_certificates(base, ca_name):
 
 
 def tls_server(base, *arguments, kind="keelfs"):
-    return Server(base=base, kind=kind, scheme="https", arguments=[
+    return standalone(base=base, kind=kind, scheme="https", arguments=[
         "--cert-file", base + "/server.crt", "--key-file", base + "/server.key", "--trusted-ca-file", base + "/ca.crt",
         *arguments])
 
@@ -70,7 +71,7 @@ def a_read_moves_on_from_a_member_that_hangs(base):
 @test(limit=60, soak="the length of the pause needs an idle machine")
 def locks_survive_a_silence_of_ten_seconds(base):
     with contextlib.ExitStack() as stack:
-        server = stack.enter_context(contextlib.closing(Server(base)))
+        server = stack.enter_context(contextlib.closing(standalone(base)))
         server.start()
         mounts = [stack.enter_context(contextlib.closing(Remote(base, server.endpoint, name, "lost_locks=error")))
                   for name in "abcd"]
@@ -93,7 +94,7 @@ def locks_survive_a_silence_of_ten_seconds(base):
 
 @test(limit=60)
 def a_refused_mount_exits_with_the_cause(base):
-    with contextlib.closing(Server(base=base, arguments=["--bcrypt-cost", "4"])) as server:
+    with contextlib.closing(standalone(base=base, arguments=["--bcrypt-cost", "4"])) as server:
         server.start()
         command(server, "user", "add", "root:secret")
         command(server, "user", "add", "app:secret")
@@ -141,7 +142,7 @@ def certificates_with_relative_names_are_renewed(base):
 @test(limit=60, needs=("etcd",))
 def ordinary_work_passes_through_the_grpc_proxy(base):
     """The proxy of etcd 3.6 forwards unknown fields of a status, and that of 3.4 does not: KEELFS_PROXY names one."""
-    with contextlib.closing(Server(base=base)) as server:
+    with contextlib.closing(standalone(base=base)) as server:
         server.start()
         port = free_ports(1)[0]
         address = "127.0.0.1:%d" % port
@@ -167,7 +168,7 @@ def ordinary_work_passes_through_the_grpc_proxy(base):
 def a_proxy_is_not_offered_extensions(base):
     """A mount of 0.2.0 cannot recognize the proxy by itself."""
     extension = b"\xc8\x3e\x01"  # field 1001 = 1
-    with contextlib.closing(Server(base=base)) as server:
+    with contextlib.closing(standalone(base=base)) as server:
         server.start()
         for agent, is_offered in (("keelfs", True), ("grpc-go/1.71.1", False)):
             status = subprocess.run(["curl", "-s", "--noproxy", "*", "--http2-prior-knowledge", "-A", agent,

@@ -14,16 +14,17 @@ import subprocess
 import threading
 import time
 
-from harness import calls, metrics, remote, rig, tap
+from harness import calls, commands, metrics, remote, rig, tap
 from harness.inotify import Watcher
-from harness.remote import Remote, Server
+from harness.member import standalone
+from harness.remote import Remote
 from harness.tap import expect, expect_equal, test
 
 APP = ["--user", "app:a"]
 PREFIX = "prefix=/app/," + rig.PATIENT
 
 
-class Site(contextlib.ExitStack):
+class PrefixMounts(contextlib.ExitStack):
     """A server and its remote mounts.  A keelfs server has a mount of its own, at `own`."""
 
     def __init__(self, base, kind="keelfs", binary=None, arguments=()):
@@ -31,8 +32,7 @@ class Site(contextlib.ExitStack):
         self.own = os.path.join(base, "own")
         os.makedirs(self.own)
         mounts = ["--mount", self.own, "--mount-options", rig.PATIENT] if kind == "keelfs" else []
-        self.server = Server(base=base, kind=kind, arguments=["--bcrypt-cost", "4", *mounts, *arguments])
-        self.server.binary = binary
+        self.server = standalone(base=base, kind=kind, arguments=["--bcrypt-cost", "4", *mounts, *arguments], binary=binary)
         self.server.start()
         self.callback(self.server.close)
         self.callback(self.server.stop)
@@ -40,10 +40,7 @@ class Site(contextlib.ExitStack):
         self.metrics_bytes = 0
 
     def run(self, *words):
-        done = remote.run("--endpoints", self.server.endpoint, "--command-timeout=%ds" % (10 * tap.SLOW),
-                          *self.login, *words)
-        expect_equal(done.returncode, 0, "%s: %s" % (words, done.stderr))
-        return done.stdout
+        return commands.output(self.server, *self.login, *words)
 
     def add_users(self):
         """app may read and write /app/."""
@@ -109,7 +106,7 @@ def append(path, more):
 @test(limit=120)
 def a_mount_is_sent_only_the_values_that_it_reads(base):
     value = random.Random(1).randbytes(1_000_000)
-    with Site(base) as site:
+    with PrefixMounts(base) as site:
         for name in ("app", "other"):
             os.mkdir(site.own + "/" + name)
         root = site.mount()
@@ -151,7 +148,7 @@ def expect_files(root, values):
 
 @test(limit=120)
 def small_files_that_are_read_in_order_are_fetched_ahead(base):
-    with Site(base) as site:
+    with PrefixMounts(base) as site:
         values = make_files(site, [1 + number * 997 % 4000 for number in range(200)])
         calls.put(site.own + "/secret", b"follows the prefix, and app may not read it")
         site.add_users()
@@ -166,7 +163,7 @@ def small_files_that_are_read_in_order_are_fetched_ahead(base):
 
 @test(limit=120)
 def reading_ahead_skips_large_files_and_costs_little_when_it_fails(base):
-    with Site(base) as site:
+    with PrefixMounts(base) as site:
         values = make_files(site, [16_000, 16_000, 16_000, 17_000] * 25)
         small = [name for name, value in values.items() if len(value) == 16_000]
         for what, names, factor in (("one", small[:1], 1.2), ("scattered", small[::5], 1.4), ("first", small[:20], 2),
@@ -178,7 +175,7 @@ def reading_ahead_skips_large_files_and_costs_little_when_it_fails(base):
 
 @test(limit=120)
 def a_listing_fetches_the_exact_times_of_its_directories_at_once(base):
-    with Site(base) as site:
+    with PrefixMounts(base) as site:
         names = ["/%d" % number for number in range(8)]
         for name in names:  # the remaining keys do not show the time of the removal
             os.makedirs(site.own + "/app" + name + "/removed")
@@ -196,7 +193,7 @@ def a_listing_fetches_the_exact_times_of_its_directories_at_once(base):
 
 @test(limit=120)
 def files_are_read_although_the_member_refuses_to_read_ahead(base):
-    with Site(base, arguments=["--max-txn-ops", "4"]) as site:
+    with PrefixMounts(base, arguments=["--max-txn-ops", "4"]) as site:
         values = make_files(site, [100] * 40)
         expect_files(site.mount(), values)
 
@@ -204,7 +201,7 @@ def files_are_read_although_the_member_refuses_to_read_ahead(base):
 @test(limit=180)
 def files_are_as_large_as_on_a_member(base):
     value = random.Random(2).randbytes(9_000_000)
-    with Site(base) as site:
+    with PrefixMounts(base) as site:
         one, other = site.mount("one"), site.mount("other")
         calls.put(one + "/f", value)
         revision = calls.revision(site.own)
@@ -220,7 +217,7 @@ def files_are_as_large_as_on_a_member(base):
 @test(limit=120, soak="the link takes 8 s")
 def a_large_file_on_a_slow_link_outlasts_the_timeout(base):
     value = bytes(16_000_000)
-    with Site(base) as site, socket.create_server(("127.0.0.1", 0)) as listener:
+    with PrefixMounts(base) as site, socket.create_server(("127.0.0.1", 0)) as listener:
         def pump(source, target):
             with contextlib.suppress(OSError):
                 while data := source.recv(1 << 16):
@@ -242,7 +239,7 @@ def a_large_file_on_a_slow_link_outlasts_the_timeout(base):
 @test(limit=120)
 def a_large_file_that_keeps_changing_can_be_read(base):
     size, is_over = 1_000_000, threading.Event()
-    with Site(base) as site:
+    with PrefixMounts(base) as site:
         root = site.mount()
         calls.put(root + "/f", bytes(size))
 
@@ -262,7 +259,7 @@ def a_large_file_that_keeps_changing_can_be_read(base):
 
 @test(limit=120)
 def a_user_of_one_prefix_shares_locks_with_a_member(base):
-    with Site(base) as site:
+    with PrefixMounts(base) as site:
         site.run("put", "/app/f", "1")
         site.run("put", "/secret/name", "1")
         site.add_users()
@@ -281,7 +278,7 @@ def a_user_of_one_prefix_shares_locks_with_a_member(base):
 @test()
 def each_holder_of_a_lock_is_listed_under_its_own_machine(base):
     host, pid = socket.gethostname(), os.getpid()
-    with Site(base) as site:
+    with PrefixMounts(base) as site:
         for name in "far", "near":
             site.run("put", "/app/" + name, "1")
         root, other = site.mount(), site.mount("other")
@@ -325,7 +322,7 @@ def each_holder_of_a_lock_is_listed_under_its_own_machine(base):
 
 @test(limit=120)
 def a_read_only_user_s_locks_are_slowed_and_limited_but_kept(base):
-    with Site(base) as site:
+    with PrefixMounts(base) as site:
         site.run("put", "/app/f", "1")
         site.add_users()
         site.run("role", "grant-permission", "app", "read", "/app/", "--prefix")
@@ -352,7 +349,7 @@ def is_locked(path):
 
 @test(limit=120)
 def a_mount_is_sent_only_the_locks_of_its_files(base):
-    with Site(base) as site, contextlib.ExitStack() as held:
+    with PrefixMounts(base) as site, contextlib.ExitStack() as held:
         site.run("put", "/app/f", "1")
         os.mkdir(site.own + "/other")
         for number in range(100):
@@ -368,7 +365,7 @@ def a_mount_is_sent_only_the_locks_of_its_files(base):
 
 @test(limit=120)
 def locks_follow_a_file_across_the_prefix(base):
-    with Site(base) as site:
+    with PrefixMounts(base) as site:
         for key in ("/app/out", "/app/removed", "/secret/tested", "/secret/waited"):
             site.run("put", key, "1")
         site.add_users()
@@ -398,7 +395,7 @@ def locks_follow_a_file_across_the_prefix(base):
 
 @test(limit=120)
 def a_user_of_one_prefix_locks_an_unnamed_file(base):
-    with Site(base) as site:
+    with PrefixMounts(base) as site:
         site.run("put", "/app/other", "1")
         site.add_users()
         root, second = site.mount(arguments=APP), site.mount("second", arguments=APP)
@@ -420,7 +417,7 @@ def a_user_of_one_prefix_locks_an_unnamed_file(base):
 
 @test(limit=120)
 def a_user_of_one_prefix_locks_files_however_they_were_made(base):
-    with Site(base) as site:
+    with PrefixMounts(base) as site:
         site.add_users()
         for name, options in (("m", PREFIX), ("plain", PREFIX + ",keys=plain")):
             root = site.mount(name, options, APP)
@@ -434,7 +431,7 @@ def a_user_of_one_prefix_locks_files_however_they_were_made(base):
 
 @test(limit=120)
 def a_remote_mount_locks_in_a_full_store(base):
-    with Site(base, arguments=["--quota-backend-bytes", "1000000"]) as site:
+    with PrefixMounts(base, arguments=["--quota-backend-bytes", "1000000"]) as site:
         site.run("put", "/app/f", "1")
         root = site.mount()
         for size in (100_000, 1000, 1):
@@ -447,7 +444,7 @@ def a_remote_mount_locks_in_a_full_store(base):
 
 @test(limit=120)
 def a_reconnection_reads_no_keys(base):
-    with Site(base) as site:
+    with PrefixMounts(base) as site:
         os.mkdir(site.own + "/app")
         for number in range(200):
             calls.put("%s/app/%d" % (site.own, number), b"v")
@@ -466,7 +463,7 @@ def a_reconnection_reads_no_keys(base):
 
 @test(limit=120)
 def a_serializable_mount_has_exact_times_and_the_changed_values(base):
-    with Site(base) as site:
+    with PrefixMounts(base) as site:
         for key in ("/app/d/a", "/app/d/b", "/app/listed/a", "/app/listed/b", "/app/read"):
             site.run("put", key, "old")
         for key in ("/app/d/b", "/app/listed/b"):
@@ -485,7 +482,7 @@ def a_serializable_mount_has_exact_times_and_the_changed_values(base):
 
 @test(limit=120)
 def the_past_has_the_times_of_a_member(base):
-    with Site(base) as site:
+    with PrefixMounts(base) as site:
         for value in "12":
             site.run("put", "/app/d/f", value)
             if value == "1":
@@ -518,7 +515,7 @@ def expect_prefix_is_enough(site):
 
 @test(limit=120, needs=["etcd"])
 def a_user_of_one_prefix_mounts_stock_etcd(base):
-    with Site(base, kind="etcd") as site:
+    with PrefixMounts(base, kind="etcd") as site:
         expect_prefix_is_enough(site)
 
 

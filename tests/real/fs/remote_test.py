@@ -13,7 +13,8 @@ import time
 
 from harness import calls, cluster, etcdctl, remote, rig, tap
 from harness.inotify import Watcher
-from harness.remote import Remote, Server
+from harness.member import standalone
+from harness.remote import Remote
 from harness.tap import expect, expect_equal, test
 
 try:
@@ -27,7 +28,7 @@ TIMEOUT = "--command-timeout=%ds" % (10 * tap.SLOW)
 
 def mounted(base, kind, mount_options=rig.PATIENT, **more):
     os.mkdir(os.path.join(base, kind))
-    server = Server(base=os.path.join(base, kind), kind=kind)
+    server = standalone(base=os.path.join(base, kind), kind=kind)
     server.start()
     mount = Remote(server.base, server.endpoint, mount_options=mount_options, **more)
     mount.start()
@@ -45,7 +46,7 @@ def names_seen(watcher, kind):
 
 @test(limit=60)
 def it_goes_to_the_background_once_mounted(base):
-    server = Server(base=base)
+    server = standalone(base=base)
     server.start()
     point, log = os.path.join(base, "tree"), os.path.join(base, "log")
     os.mkdir(point)
@@ -65,7 +66,7 @@ def it_goes_to_the_background_once_mounted(base):
 @test(limit=60)
 def without_a_log_file_it_logs_to_the_journal_or_syslog(base):
     rig.need_root("for a mount namespace")
-    server = Server(base=base)
+    server = standalone(base=base)
     server.start()
     os.mkdir(base + "/tree")
     script = """mount -t tmpfs none /run && mkdir -p /run/systemd/journal /run/dev && cp -a /dev/null /dev/fuse /run/dev &&
@@ -106,7 +107,7 @@ def a_failed_mount_reports_why(base):
 
 @test(limit=60)
 def signals_unmount(base):
-    server = Server(base=base)
+    server = standalone(base=base)
     server.start()
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         mount = Remote(base, server.endpoint)
@@ -191,7 +192,7 @@ def compacted_changes_are_reported_as_a_difference(base):
         expect_event(watcher, "DELETE", "mark")
         watcher.seen.clear()
         server.stop()
-        elsewhere = Server(base=server.base, kind=kind)
+        elsewhere = standalone(base=server.base, kind=kind)
         urls = [word.replace(":%d" % server.port, ":%d" % elsewhere.port) for word in server.arguments]
         elsewhere.arguments = urls
         elsewhere.start()
@@ -330,7 +331,7 @@ def log_readers_survive_a_restart_but_not_a_new_history(base):
 
 @test(limit=60)
 def a_prefix_is_all_that_is_shown(base):
-    server = Server(base=base, kind="etcd")
+    server = standalone(base=base, kind="etcd")
     server.start()
     etcdctl.run(server.endpoint, "put", "/config/a", "1")
     etcdctl.run(server.endpoint, "put", "/other", "2")
@@ -371,7 +372,7 @@ def it_authenticates_with_a_certificate_and_as_a_user(base):
         raise tap.Skip("python3-cryptography is missing")
     ca = certs.Authority(os.path.join(base, "certs"))
     server_pair, alice = ca.pair("server"), ca.pair("alice", hosts=())
-    server = Server(base=base, kind="etcd", scheme="https", arguments=[
+    server = standalone(base=base, kind="etcd", scheme="https", arguments=[
         "--cert-file", server_pair.cert_file, "--key-file", server_pair.key_file, "--trusted-ca-file", ca.file])
     server.start()
     shown = ["--cacert", ca.file, "--cert", alice.cert_file, "--key", alice.key_file]
@@ -438,7 +439,7 @@ def a_directory_without_a_marker_keeps_its_inode_number_when_renamed(base):
 
 def prefix_mounts(base, prefix):
     """A mount of everything, then mounts of the prefix on a member and over the API."""
-    server = Server(base=base, arguments=["--mount", base + "/own", "--mount-options", "prefix=%s,%s" % (prefix, rig.PATIENT)])
+    server = standalone(base, arguments=["--mount", base + "/own", "--mount-options", "prefix=%s,%s" % (prefix, rig.PATIENT)])
     os.mkdir(base + "/own")
     whole = Remote(base, server.endpoint, "whole", rig.PATIENT)
     part = Remote(base, server.endpoint, "part", "prefix=%s,%s" % (prefix, rig.PATIENT))
@@ -512,7 +513,7 @@ def a_new_mount_enforces_the_stored_mode_of_its_root(base):
     calls.put(whole + "/app/f", b"secret")
     expect_equal([remote.end(process) for process in processes], [0, 0, 0], "exit statuses")
     options = "prefix=/app/,allow_other," + rig.PATIENT
-    server = Server(base=base, arguments=["--mount", base + "/own", "--mount-options", options])
+    server = standalone(base=base, arguments=["--mount", base + "/own", "--mount-options", options])
     part = Remote(base, server.endpoint, "part", options)
     for process in server, part:
         process.start()

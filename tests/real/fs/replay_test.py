@@ -11,6 +11,7 @@ import time
 
 from harness import calls, rig, tap
 from harness.inotify import Watcher
+from harness.member import Member
 from harness.tap import expect, expect_equal, test
 
 PTRACE_SEIZE = 0x4206
@@ -98,7 +99,7 @@ def kill_9_under_replay_leaves_nothing_hanging(base):
     seed = tap.SEED
     chance = random.Random(seed)
     tap.note("seed %d, %d rounds" % (seed, OPTIONS.rounds))
-    node = rig.Node(base=base)
+    node = Member(base=base)
     try:
         node.start()
         for number in range(OPTIONS.rounds):
@@ -121,7 +122,7 @@ def kill_9_while_a_replayed_request_is_unanswered(base):
     and wait for it, on the node's own mount.  Then the node is killed: a helper
     that still held the FUSE device would keep the mount hanging for good."""
     libc = ctypes.CDLL(None, use_errno=True)
-    node = rig.Node(base=base)
+    node = Member(base=base)
     caught = 0
     try:
         node.start()
@@ -156,7 +157,7 @@ def kill_9_while_a_replayed_request_is_unanswered(base):
 @test(limit=60)
 def unmounting_from_outside_is_survived(base):
     """fusermount3 -u of one mount: the other goes on working."""
-    node = rig.Node(base=base)
+    node = Member(base=base)
     try:
         node.start()
         a, b = node.mounts
@@ -181,7 +182,7 @@ def unmounting_from_outside_is_survived(base):
 def a_busy_mount_is_unmounted_at_a_clean_stop(base):
     """Someone sits in the directory and holds a file open: the stop must not
     wait for them, and they get errors."""
-    node = rig.Node(base=base)
+    node = Member(base=base)
     try:
         node.start()
         a = node.mounts[0]

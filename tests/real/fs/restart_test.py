@@ -18,6 +18,7 @@ from harness.calls import errno_of, put, read
 from harness.delays import injected
 from harness.inotify import MASKS, Watcher
 from harness.locks import wait_for_waiter
+from harness.member import Member, standalone
 from harness.ports import free_ports
 from harness.service import Service
 from harness.shares import Share
@@ -33,7 +34,7 @@ def options(*more):
 
 def member(base, mount_options=None, mounts=("a",), data=None):
     peer, client = free_ports(2)
-    node = rig.Node(base=base, mounts=mounts, data=data, mount_options=options(mount_options), arguments=[
+    node = Member(base=base, mounts=mounts, data=data, mount_options=options(mount_options), arguments=[
         "--listen-peer-urls", "http://127.0.0.1:%d" % peer, "--listen-client-urls", "http://127.0.0.1:%d" % client])
     node.endpoint = "127.0.0.1:%d" % client
     return node
@@ -71,7 +72,7 @@ def member_service(base, mount_options=None, first=None):
 
 @contextlib.contextmanager
 def remote_service(base, mount_options=None, kind="keelfs", first=None):
-    server = remote.Server(base, kind)
+    server = standalone(base, kind)
 
     @contextlib.contextmanager
     def other():

@@ -10,6 +10,7 @@ import subprocess
 from harness import calls, remote, rig, tap
 from harness.bash import LIST, OTHER, shell
 from harness.commands import run
+from harness.member import standalone
 from harness.remote import served
 from harness.tap import expect, expect_equal, test
 
@@ -218,7 +219,7 @@ def a_name_with_history_is_a_key_and_one_without_is_reported(base):
         expect("no history" not in run(server, "log", root + "/d/f").stderr, "a file with compacted history")
 
         os.mkdir(base + "/second")
-        other = remote.Server(base=base + "/second")
+        other = standalone(base=base + "/second")
         other.start()
         try:
             run(other, "put", "/d/f", "theirs")
@@ -254,7 +255,7 @@ def large_files_are_reverted(base):
 def a_large_directory_is_reverted_in_several_transactions(base):
     for kind in ("keelfs", "etcd"):
         os.mkdir(base + "/" + kind)
-        server = remote.Server(base=base + "/" + kind, kind=kind, arguments=["--max-txn-ops=50"])
+        server = standalone(base=base + "/" + kind, kind=kind, arguments=["--max-txn-ops=50"])
         server.start()
 
         def fill(numbers, value):
@@ -280,7 +281,7 @@ def a_large_directory_is_reverted_in_several_transactions(base):
 @test(limit=60)
 def a_range_of_thousands_of_deleted_keys_has_one_response(base):
     """The member reads such a range in slices, and finds no key in any of them."""
-    server = remote.Server(base=base, arguments=["--max-txn-ops=5000"])
+    server = standalone(base=base, arguments=["--max-txn-ops=5000"])
     server.start()
     try:
         puts = "".join("put /d/%d x\n" % n for n in range(5000))

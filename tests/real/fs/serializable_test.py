@@ -10,7 +10,8 @@ import stat
 import subprocess
 
 from harness import calls, inotify, remote, rig, tap
-from harness.remote import Remote, Server
+from harness.member import standalone
+from harness.remote import Remote
 from harness.tap import expect, expect_equal, test
 
 SERIALIZABLE = "consistency=serializable," + rig.PATIENT
@@ -19,9 +20,8 @@ SERIALIZABLE = "consistency=serializable," + rig.PATIENT
 @contextlib.contextmanager
 def two_mounts(base, options=SERIALIZABLE):
     """Yields the member, its ordinary mount, and a serializable remote mount."""
-    server = Server(base=base, arguments=["--mount-options", rig.PATIENT])
-    server.mounts = [base + "/w"]
-    os.mkdir(base + "/w")
+    server = standalone(base=base, arguments=["--mount-options", rig.PATIENT])
+    server.add_mount(base + "/w")
     mount = Remote(base, server.endpoint, "r", options)
     with contextlib.closing(server), contextlib.closing(mount):
         server.start()

@@ -10,6 +10,7 @@ import subprocess
 import time
 
 from harness import calls, rig, tap
+from harness.member import Member
 from harness.tap import expect, expect_equal, test
 
 
@@ -140,7 +141,7 @@ def rm_r_takes_a_tree_away_everywhere(tree):
 @test(limit=60)
 def what_was_written_is_there_after_a_clean_restart(tree):
     """The node is started anew on the same data: values, revisions, times."""
-    own = rig.Node(base=os.path.join(tree.node.base, "second"), mounts=("m",))
+    own = Member(base=os.path.join(tree.node.base, "second"), mounts=("m",))
     try:
         own.start()
         root = own.mounts[0]

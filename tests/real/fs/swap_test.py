@@ -13,7 +13,8 @@ import shutil
 
 from harness import calls, remote, rig, tap
 from harness.cutting_relay import CuttingRelay
-from harness.remote import Remote, Server
+from harness.member import standalone
+from harness.remote import Remote
 from harness.tap import expect, expect_equal, test
 
 
@@ -39,7 +40,7 @@ def mounts(base, kind="keelfs", options=""):
             stack.callback(process.close)
             process.start()
             return process
-        server = started(Server(base=base, kind=kind))
+        server = started(standalone(base=base, kind=kind))
         relay = CuttingRelay(server.port)
         direct = started(Remote(base, server.endpoint, "direct", "timeout=60s"))
         yield server, direct.root, relay, started(Remote(base, relay.endpoint, "relayed", "timeout=60s" + options)).root

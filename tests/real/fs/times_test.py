@@ -8,23 +8,16 @@ import subprocess
 
 from harness import remote, rig, tap
 from harness.inotify import Watcher
+from harness.member import standalone
 from harness.tap import expect, expect_equal, test
 
 AT_FDCWD, RENAME_EXCHANGE = -100, 2
 
 
-class Member(remote.Server):
-    """A member that has a mount too."""
-
-    def command(self):
-        return super().command() + ["--mount", self.base + "/own", "--mount-options", rig.PATIENT]
-
-
 class Mounts(remote.TwoRemotes):
     def ensure(self):
         if not self.processes:
-            member = Member()
-            os.mkdir(member.base + "/own")
+            member = standalone(mounts=["own"], mount_options=rig.PATIENT)
             self.processes = [member, remote.Remote(member.base, member.endpoint, "far", rig.PATIENT)]
             for process in self.processes:
                 process.start()

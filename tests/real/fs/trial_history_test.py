@@ -10,9 +10,8 @@ import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from harness import calls, remote, rig, tap, trial_examples
+from harness import calls, cluster, remote, rig, tap, trial_examples
 from harness.change_examples import LISTING, PUBLISH, changes, shell
-from harness.group import Group
 from harness.remote import served
 from harness.tap import expect, expect_equal, test
 from harness.trial_examples import FAILED, PREFIX, SETTLED, TRYING, attributes, make_directory, report, trial
@@ -279,9 +278,9 @@ def race_for_attributes(folders):
 def the_attributes_of_a_directory_change_atomically_between_machines(base):
     rig.need_fuse()
     rig.need_program("etcdctl")
-    with Group(base) as group, contextlib.ExitStack() as stack:
+    with cluster.Cluster(base, 0) as group, contextlib.ExitStack() as stack:
         group.together(["n1", "n2", "n3"])
-        endpoints = [member.client_url for member in group.all]
+        endpoints = [member.url for member in group.all]
         remote.run("--endpoints", endpoints[0], "put", "/d/f", "1", check=True)
         folders = [member.root + "/d" for member in group.all]
         for n, options in enumerate(("", ",consistency=serializable", ",prefix=/d/", ",prefix=/d/,consistency=serializable")):

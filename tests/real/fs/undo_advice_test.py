@@ -2,6 +2,8 @@
 # test: "real undo_advice" tier=ci seconds=540
 """`keelfs undo` takes back a whole mistake in the right cluster, or says what is left and how to go on."""
 
+from __future__ import annotations
+
 import contextlib
 import http.client
 import json
@@ -16,6 +18,7 @@ from harness import calls, change_examples, joined, remote, rig, tap
 from harness.change_examples import LISTING, changes, printed_command, shell
 from harness.commands import run
 from harness.gateway import flood
+from harness.member import Member, free_url
 from harness.remote import served
 from harness.tap import expect, expect_equal, test
 from harness.undos import refused_after_its_question, span, undo
@@ -320,11 +323,8 @@ def a_path_on_another_server_with_the_same_id_is_refused(base: str) -> None:
     with contextlib.ExitStack() as stack:
         servers = []
         for name in ("here", "there"):
-            os.makedirs("%s/%s/m" % (base, name))
-            server = stack.enter_context(contextlib.closing(remote.Server(base=base + "/" + name)))
-            server.arguments = server.arguments[:server.arguments.index("--initial-advertise-peer-urls")]
-            server.mounts = ["%s/%s/m" % (base, name)]
-            server.start()
+            flags = ["--name", "s1", "--listen-peer-urls", free_url()]
+            server = stack.enter_context(Member(base + "/" + name, ["m"], arguments=flags).serve_clients())
             shell("echo old | tee f gone; echo new >f; rm gone", server.mounts[0])
             servers.append(server)
         here, foreign = servers[0], servers[1].mounts[0]

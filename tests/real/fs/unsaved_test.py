@@ -13,7 +13,8 @@ import subprocess
 from harness import calls, rig, tap
 from harness.cable import Cable
 from harness.joined import machines
-from harness.remote import Remote, Server
+from harness.member import Member, standalone
+from harness.remote import Remote
 from harness.tap import expect, expect_equal, test
 
 
@@ -33,7 +34,7 @@ def copy_in(directory, ending):
 
 @test(limit=90)
 def a_remote_mount_keeps_what_an_outage_has_dropped(base):
-    server = Server(base)
+    server = standalone(base)
     cable = Cable(server.port)
     mount = Remote(base, cable.endpoint, mount_options="publish_idle=0,timeout=%ds" % (2 * tap.SLOW))
     with contextlib.closing(server), contextlib.closing(mount):
@@ -90,7 +91,7 @@ def status_names_a_save_that_a_stop_has_dropped_until_it_is_deleted(_):
 
 @test(limit=60)
 def the_part_of_a_killed_writer_is_kept_for_a_week(base):
-    with contextlib.closing(rig.Node(base, mounts=("m",), mount_options=rig.PATIENT)) as node:
+    with contextlib.closing(Member(base, mounts=("m",), mount_options=rig.PATIENT)) as node:
         node.start()
         calls.put(node.mounts[0] + "/conf", b"old\n")
         job = writer(node.mounts[0] + "/conf", ">", "half of a li")

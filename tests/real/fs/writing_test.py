@@ -14,6 +14,7 @@ import threading
 import time
 
 from harness import calls, cluster, rig, tap
+from harness.member import Member
 from harness.tap import expect, expect_equal, test
 
 IDLE = 1.0  # publish_idle's default
@@ -177,7 +178,7 @@ def a_long_lived_writers_lines_appear_after_an_idle_second(tree):
 
 @test()
 def publish_idle_0_turns_that_off(tree):
-    node = rig.Node(base=tree.node.base + "/idle0", mounts=("a", "b"), mount_options="publish_idle=0")
+    node = Member(base=tree.node.base + "/idle0", mounts=("a", "b"), mount_options="publish_idle=0")
     try:
         node.start()
         a, b = node.mounts
@@ -435,7 +436,7 @@ def the_largest_value_fits_and_a_write_beyond_is_efbig(tree):
 @test()
 def an_error_at_close_is_reported_to_the_closer(tree):
     """On a read-only mount nobody may believe that something was written."""
-    node = rig.Node(base=tree.node.base + "/ro", mounts=("m",), mount_options="ro")
+    node = Member(base=tree.node.base + "/ro", mounts=("m",), mount_options="ro")
     try:
         node.start()
         errors = {calls.errno_of(calls.put, node.mounts[0] + "/f", b"v"),
@@ -556,7 +557,7 @@ def threads_that_close_at_once_publish_what_nobody_has_any_more(tree):
 def a_close_reads_nothing_for_each_thread_or_file_of_its_process(tree):
     if not all(os.path.exists(p) for p in ("/proc/sys/kernel/ns_last_pid", "/proc/self/io")):
         raise tap.Skip("this kernel does not tell its newest process, or count reads")
-    node, over = rig.Node(mounts=("a",)), threading.Event()
+    node, over = Member(mounts=("a",)), threading.Event()
 
     def reads():
         with open("/proc/%d/task/%d/io" % (node.pid, node.pid)) as f:

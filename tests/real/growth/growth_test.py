@@ -445,7 +445,7 @@ def many_machines(m, n):
 
 @job(300)
 def deploying_many_files(m, n):
-    site = m.enter_context(deployed.Site(m.base))
+    site = m.enter_context(deployed.Deployment(m.base))
     agent, = site.start("web")
     m.daemons += [lambda: site.members[0].pid, lambda: agent.process.pid]
     for version in ("first", "second"):
@@ -456,7 +456,7 @@ def deploying_many_files(m, n):
 
 @job(6)
 def deploying_to_many_machines(m, n):
-    site = m.enter_context(deployed.Site(m.base))
+    site = m.enter_context(deployed.Deployment(m.base))
     agents = site.start(*("web%d" % i for i in range(n)), commands=())
     m.daemons += [lambda: site.members[0].pid, *(lambda agent=agent: agent.process.pid for agent in agents)]
     with m.step("deploy"):

@@ -9,16 +9,14 @@ import os
 import stat
 import sys
 
-from harness import calls, group, remote, rig, tap
+from harness import calls, cluster, remote, rig, tap
+from harness.member import standalone
 from harness.tap import expect, expect_equal
 
-sys.path.insert(1, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "etcd"))
-import servers  # noqa: E402
-
-servers.need_modules()
-del os.environ["ETCDCTL_COMMAND_TIMEOUT"]  # group.py passes the flag, and etcdctl refuses both
-import rpc  # noqa: E402
-from schema import pb  # noqa: E402
+try:
+    from harness.etcd_api import pb, rpc
+except ImportError as error:
+    tap.skip_all("the API cannot be called: %s" % error)
 
 API = b"api/"  # the prefix of the keys that stock etcd gets too
 OPTIONS = "timeout=%ds" % (60 * tap.SLOW)
@@ -126,14 +124,14 @@ class World:
         self.stored = []  # (path, contents) that no local disk can hold
         self.events = None  # all of stock etcd's, while the history is whole
         self.listings = []  # (path, names)
-        self.group = stack.enter_context(group.Group(base))
+        self.group = stack.enter_context(cluster.Cluster(base, 0))
         self.group.together(["n1", "n2", "n3"], ["--snapshot-catchup-entries=10"])
         self.leader, self.follower, self.absent = self.group.all
         self.group.led_by(self.leader)
         self.absent.stop()
-        self.stock = self.started(remote.Server(base=rig.directory(servers.memory()), kind="etcd"))
+        self.stock = self.started(standalone(base=rig.directory(rig.memory()), kind="etcd"))
         self.etcd = Api(self.stock.endpoint)
-        self.api = Api("127.0.0.1:%d" % self.follower.client)
+        self.api = Api("127.0.0.1:%d" % self.follower.port)
         self.remote = self.mount("remote")
         self.places = {"leader": self.leader.root, "follower": self.follower.root, "remote": self.remote.root}
         for root in self.local, self.leader.root:
@@ -185,7 +183,7 @@ class World:
             expect_equal(digest(calls.read("%s/.keelfs/at/%d%s" % (root, revision, path))), wanted, where + " in at/")
 
     def expect_all(self, what, member, root=None):
-        api, root = Api("127.0.0.1:%d" % member.client), root or member.root
+        api, root = Api("127.0.0.1:%d" % member.port), root or member.root
         expect_same(contents(root + "/files"), contents(self.local + "/files"), what)
         for path, wanted in self.stored:
             expect_same(contents(root + path), wanted, what + ": " + path)
@@ -201,8 +199,8 @@ class World:
 
     def restored(self):
         """A new cluster, from a snapshot of the follower."""
-        member, file = group.Member(self.base, "restored"), self.base + "/snapshot"
-        for words in (["--endpoints", self.follower.client_url, "--command-timeout=10m", "snapshot", "save", file],
+        member, file = cluster.newcomer(self.base, "restored"), self.base + "/snapshot"
+        for words in (["--endpoints", self.follower.url, "--command-timeout=10m", "snapshot", "save", file],
                       ["snapshot", "restore", file, "--data-dir", member.data, "--name", member.name,
                        "--initial-cluster", "restored=" + member.peer_url,
                        "--initial-advertise-peer-urls", member.peer_url]):
@@ -225,7 +223,7 @@ class World:
         for _ in range(100):  # more entries than the log keeps
             self.api.must("Put", key=b"filler")
         for member in self.leader, self.follower:
-            Api("127.0.0.1:%d" % member.client).must("Defragment")  # which flushes
+            Api("127.0.0.1:%d" % member.port).must("Defragment")  # which flushes
         self.api.must("Put", key=b"filler")
         self.absent.start(120)
         self.expect_all("after a snapshot transfer", self.absent)

@@ -341,7 +341,7 @@ def reverts(w, thresholds):
         names = [b"%s/%d" % (top.encode(), n) for n in range(count)]
         revisions = [w.api.must("Txn", success=[{"request_put": {"key": name, "value": value}} for name in names])
                      .header.revision for value in (b"good", b"bad")]
-        done = remote.run("--endpoints", w.follower.client_url, "--command-timeout=10m",
+        done = remote.run("--endpoints", w.follower.url, "--command-timeout=10m",
                           "revert", "--prefix", top + "/", "--to", str(revisions[0]))
         expect_equal(done.returncode == 0, count <= 64, "a revert of %d files: %s" % (count, done.stderr))
         found = w.api.must("Range", key=top.encode() + b"/", range_end=top.encode() + b"0")

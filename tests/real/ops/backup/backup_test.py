@@ -9,7 +9,7 @@ import os
 import shutil
 import subprocess
 
-from harness import calls, group, joined, metrics, remote, rig, served, tap
+from harness import calls, cluster, joined, membership, metrics, remote, rig, served, tap
 from harness.tap import expect, expect_equal, test
 
 
@@ -20,7 +20,7 @@ def keelfs(*words):
 
 
 def metric(m, name):
-    return next(value for series, value in metrics.samples(m.client_url).items() if series.startswith("keelfs_backup_" + name))
+    return next(value for series, value in metrics.samples(m.url).items() if series.startswith("keelfs_backup_" + name))
 
 
 def backups(folder):
@@ -37,7 +37,7 @@ def sizes(folder):
 @test(limit=120)
 def the_newest_backups_are_kept_and_a_restart_keeps_the_schedule(base):
     folder = base + "/disk/backups"
-    with group.Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         m = g.first(arguments=["--backup-dir", folder, "--backup-keep", "2", "--backup-interval", "1s"])
         calls.put(m.root + "/file", b"saved")
         tap.wait_until(lambda: metric(m, "failures") > 0, 20, "a failure for the missing directory", pause=0.05)
@@ -52,7 +52,7 @@ def the_newest_backups_are_kept_and_a_restart_keeps_the_schedule(base):
             calls.put(path, b"")
         tap.wait_until(lambda: m.output().count("saved backup") >= 3, 30, "three backups", pause=0.05)
         m.stop()
-        m.arguments[m.arguments.index("--backup-interval") + 1] = "1h"
+        m.set_flag("--backup-interval", "1h")
         m.start()
         tap.wait_until(lambda: metric(m, "age") < 3600, 20, "the age of the newest backup", pause=0.05)
         expect("saved backup" not in m.output(), "the restart saved a backup early")
@@ -65,7 +65,7 @@ def the_newest_backups_are_kept_and_a_restart_keeps_the_schedule(base):
         keelfs("snapshot", "restore", max(kept), "--data-dir", m.data)
         m.start()
         expect_equal(calls.read(m.root + "/file"), b"saved", "the restored file")
-        expect_equal(group.listed([m])["n1"]["peerURLs"], [m.peer_url], "the peer URL")
+        expect_equal(membership.listed([m])["n1"]["peerURLs"], [m.peer_url], "the peer URL")
 
 
 @test(limit=120)
@@ -75,7 +75,7 @@ def a_full_backup_directory_loses_no_backup_and_stops_no_write(base):
     os.mkdir(folder)
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m", "small", folder], check=True)
     try:
-        with group.Group(base) as g:
+        with cluster.Cluster(base, 0) as g:
             m = g.first(arguments=["--backup-dir", folder, "--backup-keep", "1", "--backup-interval", "1s"])
             tap.wait_until(lambda: backups(folder), 20, "a backup")
             calls.put(m.root + "/file", os.urandom(2000000))
@@ -97,7 +97,7 @@ def backups_stay_within_their_size_limit_and_leave_space_on_the_disk(base):
     os.mkdir(folder)
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=20m", "small", folder], check=True)
     try:
-        with group.Group(base) as g:
+        with cluster.Cluster(base, 0) as g:
             m = g.first(arguments=["--backup-dir", folder, "--backup-max-bytes", str(5 * mib), "--backup-interval", "1s"])
             tap.wait_until(lambda: backups(folder), 20, "a backup")
             expect_equal((metric(m, "shares_data_disk"), metric(m, "interval")), (0, 1))
@@ -134,13 +134,13 @@ def the_space_check_counts_the_names_of_deleted_keys(base):
     os.mkdir(folder)
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=20m", "small", folder], check=True)
     try:
-        with group.Group(base) as g:
+        with cluster.Cluster(base, 0) as g:
             m = g.first(arguments=["--max-txn-ops", "3000"])
             puts = "".join("put /d/%0300d v\n" % i for i in range(3000))
-            subprocess.run([rig.keelfs(), "--endpoints", m.client_url, group.TIMEOUT, "txn"], input="\n%s\n\n" % puts,
+            subprocess.run([rig.keelfs(), "--endpoints", m.url, membership.TIMEOUT, "txn"], input="\n%s\n\n" % puts,
                            text=True, check=True, stdout=subprocess.DEVNULL)
-            group.etcdctl([m], "del", "--prefix", "/d/")
-            group.etcdctl([m], "compaction", "--physical", str(calls.revision(m.root)))
+            membership.etcdctl([m], "del", "--prefix", "/d/")
+            membership.etcdctl([m], "compaction", "--physical", str(calls.revision(m.root)))
             m.stop()
             calls.put(folder + "/other", bytes(35 << 19))  # half a MiB above the last tenth
             m.arguments += ["--backup-dir", folder, "--backup-max-bytes", "1000000000", "--backup-interval", "1s"]
@@ -217,13 +217,13 @@ def wrong_backup_flags_are_refused(base):
 
 @test(limit=180, needs=("etcdctl",))
 def a_restore_takes_the_voting_members_from_either_format(base):
-    with group.Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         g.together(["n1", "n2"], ["--strict-reconfig-check=false"])
-        n1, n2 = g.now
-        group.etcdctl([n1], "member", "add", "n3", "--learner", "--peer-urls=http://127.0.0.1:1")
+        n1, n2 = g.members
+        membership.etcdctl([n1], "member", "add", "n3", "--learner", "--peer-urls=http://127.0.0.1:1")
         for number, flags in enumerate(([], ["--compact"])):
             path = "%s/%d.db" % (base, number)
-            keelfs("--endpoints", n1.client_url, "--command-timeout=60s", "snapshot", "save", path, *flags)
+            keelfs("--endpoints", n1.url, "--command-timeout=60s", "snapshot", "save", path, *flags)
             restore = ["snapshot", "restore", path, "--data-dir"]
             code, _, err = served.keelfs(*restore, path + ".none", "--name", "n3")
             expect(code == 1 and "n2=" + n2.peer_url in err, "an unknown name: " + err)
@@ -254,7 +254,7 @@ def value_in(base, file, path):
 @test(limit=120)
 def the_history_of_a_busy_file_does_not_enlarge_the_backups(base):
     folder = base + "/backups"
-    with group.Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         m = g.first(arguments=["--backup-dir", folder, "--backup-interval", "1s", *SMALL_LIMITS])
         replace(m.root + "/list", 60, 160000)
         calls.put(m.root + "/last", b"saved")
@@ -267,7 +267,7 @@ def the_history_of_a_busy_file_does_not_enlarge_the_backups(base):
 @test(limit=120)
 def a_history_that_is_not_measured_yet_displaces_no_backup(base):
     folder = base + "/backups"
-    with group.Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         m = g.first(arguments=["--backup-dir", folder, "--backup-max-bytes", "16MiB", "--quota-backend-bytes", "32MiB"])
         (first,) = tap.wait_until(lambda: backups(folder), 20, "a backup")
         replace(m.root + "/image", 19, 1000000)
@@ -285,7 +285,7 @@ def a_history_that_is_not_measured_yet_displaces_no_backup(base):
 @test(limit=120)
 def the_history_is_saved_before_a_busy_file_displaces_it(base):
     folder = base + "/backups"
-    with group.Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         m = g.first(arguments=["--backup-dir", folder, *SMALL_LIMITS])
         tap.wait_until(lambda: backups(folder), 20, "a backup")
         calls.put(m.root + "/conf", b"good")
@@ -315,14 +315,14 @@ def a_snapshot_is_compact_only_if_it_would_fill_the_disk(base):
     os.mkdir(folder)
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=8m", "small", folder], check=True)
     try:
-        with group.Group(base) as g:
+        with cluster.Cluster(base, 0) as g:
             m = g.first()
             calls.put(m.root + "/log", os.urandom(200000))
             for appends, is_compact in ((15, False), (60, True)):
                 for _ in range(appends):
                     with open(m.root + "/log", "ab") as log:
                         log.write(b"line\n")
-                code, _, said = served.keelfs("--endpoints", m.client_url, "snapshot", "save", folder + "/saved")
+                code, _, said = served.keelfs("--endpoints", m.url, "snapshot", "save", folder + "/saved")
                 expect_equal((code, "--compact" in said), (0, is_compact), said)
                 expect_equal(calls.read(folder + "/saved").startswith(b"keelfs snapshot"), is_compact, "the format")
                 keelfs("snapshot", "status", folder + "/saved")

@@ -11,7 +11,7 @@ import signal
 import subprocess
 import termios
 
-from harness import calls, group, joined, locks, metrics, rig, tap, waits
+from harness import calls, cluster, joined, locks, metrics, rig, tap, waits
 from harness.inotify import Watcher
 from harness.joined import machines
 from harness.tap import expect, expect_equal, test
@@ -210,10 +210,10 @@ def a_member_that_joined_goes_back_to_a_backup_with_its_own_files(_):
 @test(limit=120, soak=SLOW)
 def a_cluster_without_certificates_is_restored_once_it_has_stopped(base):
     new, = machines("new")
-    with group.Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         g.together(["n1", "n2"], [])
-        calls.put(g.now[0].root + "/a", b"saved")
-        new.run("--endpoints", g.now[0].client_url, "snapshot", "save", base + "/saved")
+        calls.put(g.members[0].root + "/a", b"saved")
+        new.run("--endpoints", g.members[0].url, "snapshot", "save", base + "/saved")
         contains(restore(new, base + "/saved", status=1), "an old member still answers")
     restore(new, base + "/saved")
     expect_equal(new.read("cluster/a"), "saved")

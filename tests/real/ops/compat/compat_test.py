@@ -12,9 +12,10 @@ import signal
 import stat
 import subprocess
 
-from harness import calls, deployed, etcdctl, joined, release as releases, remote, rig, served, tap
+from harness import calls, cluster, deployed, etcdctl, joined, release as releases, remote, rig, served, tap
+from harness.member import standalone
 from harness.ports import own_network
-from harness.stored_data import NEEDS, RELEASES, Stored, expect_rich, restored_from, unpack
+from harness.stored_data import NEEDS, RELEASES, expect_rich, restored_from, stored_member, unpack
 from harness.tap import expect, expect_equal, test
 
 
@@ -42,10 +43,10 @@ def a_compact_snapshot_of_an_earlier_release_is_restored(base, version):
     file = os.path.join(base, "compact.db")
     own_network()
     unpack(os.path.join(release, "rich.tar.xz"), base)
-    with contextlib.closing(Stored(base, "rich", 1, 1)) as node:
+    with contextlib.closing(stored_member(base, "rich", 1, 1)) as node:
         node.binary = old
         node.start(60)
-        subprocess.run([old, "--endpoints", node.client, "--user", "root:example", "--dial-timeout=60s",
+        subprocess.run([old, "--endpoints", node.endpoint, "--user", "root:example", "--dial-timeout=60s",
                         "--command-timeout=60s", "snapshot", "save", "--compact", file], check=True, capture_output=True)
     with contextlib.closing(restored_from(base, file)) as node:
         node.start(60)
@@ -56,7 +57,7 @@ def a_compact_snapshot_of_an_earlier_release_is_restored(base, version):
 @since_the_third_release()
 def a_mount_starts_from_a_cache_of_an_earlier_release(base, version):
     old, large = releases.build(version), bytes(range(256)) * 2000
-    with contextlib.closing(remote.Server(base=base, kind="keelfs")) as server:
+    with contextlib.closing(standalone(base=base, kind="keelfs")) as server:
         server.binary = old
         server.start()
         options = "cache_dir=%s/cache,%s" % (base, rig.PATIENT)
@@ -149,7 +150,7 @@ def a_backup_of_the_previous_release_is_restored_with_its_recovery_key(base):
 @test(limit=600)
 def an_agent_continues_from_the_state_of_the_previous_release(base):
     """One agent is upgraded after a deployment, one is killed during a trial and upgraded, and one stays old."""
-    with deployed.Site(base) as site:
+    with deployed.Deployment(base) as site:
         idle, killed, old = agents = [site.agent(name) for name in ("idle", "killed", "old")]
         site.binary = idle.binary = killed.binary = old.binary = releases.build()
         for agent in agents:
@@ -179,7 +180,7 @@ def an_agent_continues_from_the_state_of_the_previous_release(base):
 
 @test(limit=600)
 def a_standby_of_the_previous_release_continues_and_is_promoted(base):
-    source, standby = sites = [served.members_of(os.path.join(base, name), 1)[0] for name in ("source", "standby")]
+    source, standby = sites = [cluster.members_of(os.path.join(base, name), 1)[0] for name in ("source", "standby")]
 
     def run(member, *words):
         status, out, error = served.keelfs("--endpoints", member.url, "--command-timeout=60s", *words)
@@ -198,7 +199,7 @@ def a_standby_of_the_previous_release_continues_and_is_promoted(base):
         mirror.wait()
 
     source.binary = standby.binary = releases.build()
-    with served.Running(sites):
+    with cluster.running(sites):
         run(source, "put", "/removed", "1")
         copy(releases.build(), "/old")
         for member in sites:
@@ -214,10 +215,10 @@ def a_standby_of_the_previous_release_continues_and_is_promoted(base):
 @test(limit=600, needs=NEEDS)
 def the_previous_release_restores_a_snapshot_from_after_the_upgrade(base):
     own_network()
-    with contextlib.closing(Stored(base, "data", 1, 1)) as node:
+    with contextlib.closing(stored_member(base, "data", 1, 1)) as node:
         node.start(60)
         subprocess.run(["sh", "-ec", "echo 1 >f; echo 2 >>f; chmod 640 f; ln f g"], cwd=node.mounts[0], check=True)
-        etcdctl.run(node.client, "snapshot", "save", base + "/snapshot")
+        etcdctl.run(node.endpoint, "snapshot", "save", base + "/snapshot")
     with contextlib.closing(restored_from(base, base + "/snapshot", releases.build())) as node:
         node.start(60)
         found = os.stat(node.mounts[0] + "/g")

@@ -12,8 +12,9 @@ import lzma
 import os
 
 from harness import calls, etcdctl, rig, tap
+from harness.member import Member
 from harness.ports import own_network
-from harness.stored_data import NEEDS, RELEASES, Stored, expect_rich, restored_from, unpack
+from harness.stored_data import NEEDS, RELEASES, expect_rich, restored_from, stored_member, unpack
 from harness.tap import expect, expect_equal, test
 
 
@@ -22,8 +23,8 @@ def lines_of(path: str) -> list:
         return [json.loads(line) for line in f]
 
 
-def keys(node: Stored, *flags: str) -> list:
-    found = json.loads(etcdctl.run(node.client, "get", "", "--from-key", "-w", "json", *flags))["kvs"]
+def keys(node: Member, *flags: str) -> list:
+    found = json.loads(etcdctl.run(node.endpoint, "get", "", "--from-key", "-w", "json", *flags))["kvs"]
     fields = ("key", "value", "create_revision", "mod_revision", "version", "lease")
     return [[kv.get(field) for field in fields] for kv in found]
 
@@ -74,7 +75,7 @@ def expect_tree(root: str, recorded: dict) -> None:
         expect_equal(found[path], wanted, "kind, size and time of " + path)
 
 
-def expect_state(node: Stored, release: str, state: str) -> None:
+def expect_state(node: Member, release: str, state: str) -> None:
     """Checks everything that was recorded of one state."""
     recorded = lines_of(os.path.join(release, state + ".keys.xz"))
     expect_keys(keys(node), recorded, "keys of " + state)
@@ -96,7 +97,7 @@ def each_release(base: str, holding: str):
         rig.clear(place)
 
 
-def restored(base: str, packed_file: str) -> Stored:
+def restored(base: str, packed_file: str) -> Member:
     file = os.path.join(base, "snapshot.db")
     with lzma.open(packed_file) as packed, open(file, "wb") as to:
         to.write(packed.read())
@@ -108,7 +109,7 @@ def what_one_node_stored_opens(top):
     for release, base in each_release(top, "one-node.tar.xz"):
         unpack(os.path.join(release, "one-node.tar.xz"), base)
         for state in ("clean", "killed"):
-            with contextlib.closing(Stored(base, state, 1, 1)) as node:
+            with contextlib.closing(stored_member(base, state, 1, 1)) as node:
                 for written in (False, True):  # the second time as today's binary left it
                     node.start(60)
                     expect_state(node, release, state)
@@ -122,7 +123,7 @@ def what_one_node_stored_opens(top):
 def what_three_members_stored_opens(top):
     for release, base in each_release(top, "three-nodes.tar.xz"):
         unpack(os.path.join(release, "three-nodes.tar.xz"), base)
-        members = [Stored(base, "n%d" % n, n, 3) for n in (1, 2, 3)]
+        members = [stored_member(base, "n%d" % n, n, 3) for n in (1, 2, 3)]
         with contextlib.ExitStack() as stack:
             for m in members:
                 stack.callback(m.close)
@@ -149,7 +150,7 @@ def attributes_large_values_and_users_of_an_earlier_release_open(top):
     rig.need_root("reading other users' files")
     for release, base in each_release(top, "rich.tar.xz"):
         unpack(os.path.join(release, "rich.tar.xz"), base)
-        with contextlib.closing(Stored(base, "rich", 1, 1)) as node:
+        with contextlib.closing(stored_member(base, "rich", 1, 1)) as node:
             for _ in range(2):  # the second time in today's format: a login is a write
                 node.start(60)
                 expect_rich(node, release)

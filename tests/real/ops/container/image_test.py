@@ -12,7 +12,7 @@ import subprocess
 import sys
 import tarfile
 
-from harness import ROOT, calls, joined, remote, rig, tap
+from harness import ROOT, calls, commands, joined, rig, tap
 from harness.inotify import Watcher
 from harness.ports import free_ports
 from harness.tap import expect, expect_equal, test
@@ -50,12 +50,12 @@ class Image(rig.NoNode):
         return (self.base, self.folder + "/bundle")
 
 
-class Container(rig.Node):
+class Container(rig.Daemon):
     """The image's own command, with a read-only root, on the test's network."""
 
     def __init__(self, base, bundle, capabilities=(), user=0, fuse=False, mount=False, host_pids=False,
                  is_shared=True, options="", mounts=(), arguments=None, variables=True):
-        super().__init__(base, mounts=())
+        super().__init__(base)
         process = json.loads(calls.read(bundle + "/config.json"))["process"]
         self.endpoint = "127.0.0.1:%d" % free_ports(1)[0]
         self.root = base + "/shared/tree"
@@ -86,15 +86,10 @@ class Container(rig.Node):
         return int(children) if children else None
 
     def client(self, *words):
-        done = remote.run("--endpoints", self.endpoint, "--command-timeout=60s", *words)
-        expect_equal(done.returncode, 0, done.stderr)
-        return done.stdout
+        return commands.output(self, *words)
 
     def __enter__(self):
         return self
-
-    def __exit__(self, *_):
-        self.close()
 
 
 @contextlib.contextmanager

@@ -17,6 +17,7 @@ import time
 
 from harness import ROOT, calls, remote, rig, tap
 from harness.background import ENVIRONMENT, Running
+from harness.member import standalone
 from harness.metrics import wait_for_watchers
 from harness.ports import free_ports
 from harness.tap import expect, expect_equal, test
@@ -220,7 +221,7 @@ class Pair:
         self.servers = []
         for name in ("theirs", "ours"):
             os.mkdir(os.path.join(base, kind + name))
-            server = remote.Server(base=os.path.join(base, kind + name), kind=kind, arguments=["--bcrypt-cost", "4"])
+            server = standalone(base=os.path.join(base, kind + name), kind=kind, arguments=["--bcrypt-cost", "4"])
             server.start()
             self.servers.append(server)
 
@@ -328,7 +329,7 @@ def users_are_said_as_etcdctl_says_them(base):
 @test(limit=60)
 def a_transaction_is_read_to_its_end(base):
     """Danger: a line is silently dropped or assigned to the wrong branch."""
-    server = remote.Server(base=base, arguments=("--max-txn-ops", "10000"))
+    server = standalone(base=base, arguments=("--max-txn-ops", "10000"))
     server.start()
     lines = "\n" + "".join("put k%d v\n" % i for i in range(4200)) + "\n\n"
     done = remote.run("--endpoints", server.endpoint, "txn", input=lines)
@@ -376,7 +377,7 @@ def watches_tell_what_etcdctls_tell(base):
 
 @test(limit=90)
 def commands_that_wait_outlast_the_dial_timeout(base):
-    server = remote.Server(base=base)
+    server = standalone(base=base)
     server.start()
     ours = [rig.keelfs(), "--endpoints", server.endpoint]
     holder = Running(ours, "lock", "--ttl=600", "l")
@@ -421,7 +422,7 @@ def a_command_that_cannot_be_started_or_awaited_is_handled(base):
         return ["strace", "-qq", "-o", os.devnull, "-e", "trace=" + call, "-e", "inject=%s:error=%s" % (call, error),
                 "env", "LSAN_OPTIONS=detect_leaks=0", rig.keelfs(), *name, "--endpoints", server.endpoint]
 
-    server = remote.Server(base=base)
+    server = standalone(base=base)
     server.start()
     lock = Running(failing("pidfd_open", "ENOSYS", "etcdctl"), "lock", "l", "--", "sh", "-c", "echo ran; exit 3")
     expect_equal((lock.process.wait(30 * tap.SLOW), lock.text()), (3, "ran\n"), "without pidfd_open")
@@ -439,7 +440,7 @@ def a_command_that_cannot_be_started_or_awaited_is_handled(base):
 
 @test(limit=60)
 def member_change_prints_every_peer_url_under_its_own_name(base):
-    server = remote.Server(base=base, arguments=["--strict-reconfig-check=false", "--max-learners=2"])
+    server = standalone(base=base, arguments=["--strict-reconfig-check=false", "--max-learners=2"])
     server.start()
     one, two = ("http://127.0.0.1:%d" % port for port in free_ports(2))
     short = one[:-1]  # a prefix of another member's URL
@@ -464,8 +465,8 @@ def a_mirror_splits_what_the_destination_finds_too_large(base):
 
     for name in ("here", "there"):
         os.mkdir(os.path.join(base, name))
-    here = remote.Server(base=base + "/here", arguments=["--max-request-bytes=8000000"])
-    there = remote.Server(base=base + "/there")
+    here = standalone(base=base + "/here", arguments=["--max-request-bytes=8000000"])
+    there = standalone(base=base + "/there")
     here.start()
     there.start()
     ours = [rig.keelfs(), "--endpoints", here.endpoint, "--command-timeout=%ds" % (20 * tap.SLOW)]
@@ -484,7 +485,7 @@ def a_mirror_splits_what_the_destination_finds_too_large(base):
 
 @test(limit=60)
 def a_watch_goes_on_when_its_server_comes_back(base):
-    server = remote.Server(base=base)
+    server = standalone(base=base)
     server.start()
     watch = Running([rig.keelfs(), "--endpoints", server.endpoint], "watch", "w")
     wait_for_watchers(server)
@@ -503,7 +504,7 @@ def a_watch_goes_on_when_its_server_comes_back(base):
 def a_watch_forgets_what_it_has_told(base):
     """A watch may run for months, so its memory must not grow."""
     rig.need_root("reading its I/O counters")
-    server = remote.Server(base=base)
+    server = standalone(base=base)
     server.start()
     with subprocess.Popen([rig.keelfs(), "--endpoints", server.endpoint, "watch", "w"], stdout=subprocess.DEVNULL,
                           env=ENVIRONMENT, preexec_fn=rig.die_with_parent) as watch:
@@ -527,7 +528,7 @@ def a_watch_forgets_what_it_has_told(base):
 @test(limit=90)
 def a_check_ends_with_its_user_or_its_server(base):
     """It also cleans up where it can, although writes are always in flight."""
-    server = remote.Server(base=base)
+    server = standalone(base=base)
     server.start()
 
     def begin():
@@ -554,7 +555,7 @@ def a_check_ends_with_its_user_or_its_server(base):
 @test(limit=90, needs=["etcdctl"])
 def a_lock_is_one_for_both_programs(base):
     """Both programs use the same keys, so a holder excludes the users of either."""
-    server = remote.Server(base=base)
+    server = standalone(base=base)
     server.start()
     commands = (["etcdctl", "--endpoints", server.endpoint], [rig.keelfs(), "--endpoints", server.endpoint])
     for holder, other in (commands, commands[::-1]):
@@ -577,7 +578,7 @@ def a_lock_is_one_for_both_programs(base):
 
 @test(limit=60, soak="a restart must fit into a lease of five seconds")
 def a_lock_outlives_its_connection_and_not_its_time(base):
-    server = remote.Server(base=base)
+    server = standalone(base=base)
     server.start()
     ours = [rig.keelfs(), "--endpoints", server.endpoint]
     holder = Running(ours, "lock", "--ttl=5", "l")
@@ -596,7 +597,7 @@ def a_lock_outlives_its_connection_and_not_its_time(base):
 
 @test(limit=60, needs=["etcdctl"])
 def an_election_is_one_for_both_programs(base):
-    server = remote.Server(base=base)
+    server = standalone(base=base)
     server.start()
     ours = [rig.keelfs(), "--endpoints", server.endpoint]
     leader = Running(["etcdctl", "--endpoints", server.endpoint], "elect", "e", "one")
@@ -615,7 +616,7 @@ def an_election_is_one_for_both_programs(base):
 
 @test(limit=60)
 def users_may_save_snapshots_and_wait_longer_than_their_tokens(base):
-    server = remote.Server(base=base)
+    server = standalone(base=base)
     server.start()
 
     def run(*words, status=0):
@@ -645,7 +646,7 @@ def users_may_save_snapshots_and_wait_longer_than_their_tokens(base):
 @test(limit=30)
 def a_member_is_reached_through_its_socket(base):
     at = "unix://%s/s" % base
-    server = remote.Server(base=base, arguments=["--listen-client-urls", at, "--advertise-client-urls", at])
+    server = standalone(base=base, arguments=["--listen-client-urls", at, "--advertise-client-urls", at])
     server.start()
     expect_equal(remote.run("--endpoints", at, "put", "a", "b").stdout, "OK\n")
     expect_equal(remote.run("get", "a", env=dict(os.environ, ETCDCTL_ENDPOINTS=at)).stdout, "a\nb\n")
@@ -655,7 +656,7 @@ def a_member_is_reached_through_its_socket(base):
 
 @test(limit=30)
 def who_wants_tls_is_given_nothing_else(base):
-    server = remote.Server(base=base)
+    server = standalone(base=base)
     server.start()
     words = ("--insecure-transport=false", "--endpoints")
     expect_equal(remote.run(*words, server.endpoint, "put", "a", "secret").returncode, 1, "to a port without TLS")
@@ -691,7 +692,7 @@ def a_mirror_has_what_there_is_and_what_comes(base):
 def history_is_shown_compared_and_put_back(base):
     for kind in ("keelfs", "etcd"):
         os.mkdir(os.path.join(base, kind))
-        server = remote.Server(base=os.path.join(base, kind), kind=kind)
+        server = standalone(base=os.path.join(base, kind), kind=kind)
         server.start()
 
         def run(*words, status=0):
@@ -725,7 +726,7 @@ def history_is_shown_compared_and_put_back(base):
 def top_tells_of_keelfs_and_of_etcd(base):
     for kind in ("keelfs", "etcd"):
         os.mkdir(os.path.join(base, kind))
-        server = remote.Server(base=os.path.join(base, kind), kind=kind)
+        server = standalone(base=os.path.join(base, kind), kind=kind)
         server.start()
         ours = [rig.keelfs(), "--endpoints", server.endpoint]
 
@@ -813,7 +814,7 @@ class Shell:
 
 @test(limit=300, needs=("bash", "setsid"))
 def bash_completes_keys_and_never_expands_them(base):
-    server = remote.Server(base=base)
+    server = standalone(base=base)
     server.start()
     odd = ["/a/$(touch ran)", "/b/`touch ran` *", "/c/it's \"a\" !b\\", "/d/host:80=x@y"]
     for key in [*odd, "/e/\x1b[2J\n", "/many/z"]:

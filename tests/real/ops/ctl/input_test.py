@@ -11,6 +11,7 @@ import ssl
 import subprocess
 
 from harness import calls, h2, rig, tap
+from harness.member import Member
 from harness.ports import free_ports
 from harness.tap import expect, expect_equal, test
 
@@ -45,8 +46,8 @@ def refused(cause, *words, **how):
 def server(base, *flags, scheme="http", mounts=(), wrap=()):
     port, = free_ports(1)
     url = "%s://127.0.0.1:%d" % (scheme, port)
-    node = rig.Node(rig.directory(base), mounts=mounts, wrap=wrap,
-                    arguments=["--listen-client-urls", url, "--advertise-client-urls", url, *flags])
+    node = Member(rig.directory(base), mounts=mounts, wrap=wrap,
+                  arguments=["--listen-client-urls", url, "--advertise-client-urls", url, *flags])
     node.port, node.endpoint = port, "--endpoints=" + url
     try:
         node.start()

@@ -15,6 +15,7 @@ from concurrent import futures
 
 from harness import calls, remote, rig, tap
 from harness.background import Running
+from harness.member import Member
 from harness.metrics import wait_for_watchers
 from harness.tap import expect, expect_equal, test
 
@@ -23,9 +24,10 @@ HASHES = itertools.cycle([b"$2b$04$AAAAAAAAAAAAAAAAAAAAA.VLWNPTyOEGOXzcZDl2uxdJv
                           b"$2b$04$BBBBBBBBBBBBBBBBBBBBB.7CDWcrllAJwo1ctbJyiKBaU7Hd7uo.m"])
 
 
-class Store(remote.Server):
+class Store(Member):
     def __init__(self, base, token):
-        super().__init__(base=base, arguments=["--bcrypt-cost", "4", "--auth-token", token])
+        super().__init__(base, (), arguments=["--bcrypt-cost", "4", "--auth-token", token], name="s1")
+        self.serve_clients()
         self.commands = []
 
     def ask(self, *words):

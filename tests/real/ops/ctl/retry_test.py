@@ -9,6 +9,7 @@ import struct
 import threading
 
 from harness import h2, remote, rig, tap
+from harness.member import standalone
 from harness.tap import expect, expect_equal, test
 
 # haproxy sends this when its backend dies, although it has forwarded the request.
@@ -50,7 +51,7 @@ def stopping_server(last_frames, closes_port=True):
 
 @contextlib.contextmanager
 def member(base):
-    server = remote.Server(base=base, arguments=["--bcrypt-cost", "4"])
+    server = standalone(base=base, arguments=["--bcrypt-cost", "4"])
     server.start()
     try:
         yield server.endpoint

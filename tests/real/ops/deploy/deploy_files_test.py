@@ -10,7 +10,7 @@ import shutil
 import subprocess
 
 from harness import rig, tap
-from harness.deployed import Site, saved, tree, write
+from harness.deployed import Deployment, saved, tree, write
 from harness.tap import expect, expect_equal, test
 
 KEY = "-----BEGIN PRIVATE KEY-----\n%s\n-----END PRIVATE KEY-----\n"
@@ -24,7 +24,7 @@ def mount_tmpfs(path, options="size=1m"):
 
 @test(limit=90)
 def only_the_files_of_releases_change(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         a, b = s.start("a", "b", install="files")
         write(a.directory, {"own": "mine", "gone/own": "mine"})
         inode = a.directory.stat().st_ino
@@ -50,7 +50,7 @@ def only_the_files_of_releases_change(base):
 
 @test(limit=90)
 def local_changes_are_named_and_saved(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         agents = s.start("a", install="files", keep=["host*"]) + s.start("b", keep=["host*"])
         s.deploy("one", "--all-at-once")
         for agent in agents:
@@ -73,7 +73,7 @@ def local_changes_are_named_and_saved(base):
 
 @test(limit=60)
 def a_private_key_is_replaced_only_on_request(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         a, = s.start("a", install="files")
         write(a.directory, {"tls": KEY % "mine"})
         source = write(s.source("one"), {"tls": KEY % "first", "password": "hidden"})
@@ -89,7 +89,7 @@ def a_private_key_is_replaced_only_on_request(base):
 
 @test(limit=120)
 def a_private_file_is_opened_only_on_request(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         agents = s.start("a", install="files") + s.start("b")
 
         def source(name, file_mode, directory_mode):
@@ -116,7 +116,7 @@ def a_private_file_is_opened_only_on_request(base):
 @test(limit=60)
 def a_new_private_file_goes_to_no_other_account(base):
     rig.need_root("changing owners")
-    with Site(base) as s:
+    with Deployment(base) as s:
         a, = s.start("a", install="files")
         os.chown(a.directory, pwd.getpwnam("daemon").pw_uid, 0)
         source = write(s.source("one"), {"db": "hidden"})
@@ -129,7 +129,7 @@ def a_new_private_file_goes_to_no_other_account(base):
 
 @test(limit=90)
 def a_link_removes_no_private_file_of_the_machines_own(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         a, = s.start("a")
         source = s.source("one")
         for name, mode in (("own", 0o600), ("closed", 0o700)):
@@ -145,7 +145,7 @@ def a_link_removes_no_private_file_of_the_machines_own(base):
 def owners_stay_unless_the_deployer_chooses_them(base):
     rig.need_root("changing owners")
     daemon, nobody = pwd.getpwnam("daemon").pw_uid, pwd.getpwnam("nobody").pw_uid
-    with Site(base) as s:
+    with Deployment(base) as s:
         a, = s.start("a", install="files")
         os.chown(a.directory, 0, 4242)
         os.chown(a.directory / "version", daemon, 0)
@@ -167,7 +167,7 @@ def owners_stay_unless_the_deployer_chooses_them(base):
 @test(limit=60)
 def a_new_private_file_that_gets_another_owner_is_named(base):
     rig.need_root("changing owners")
-    with Site(base) as s:
+    with Deployment(base) as s:
         a, = s.start("a", install="files")
         files = {"acl": ("nobody", "root", 0o600), "key": ("root", "daemon", 0o640), "public": ("nobody", "root", 0o644),
                  "roots": ("root", "daemon", 0o600), "version": ("nobody", "root", 0o600)}
@@ -182,7 +182,7 @@ def a_new_private_file_that_gets_another_owner_is_named(base):
 
 @test(limit=60)
 def a_file_that_becomes_public_is_named(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         a, = s.start("a", install="files")
         write(a.directory, {"password": "hidden"})
         (a.directory / "password").chmod(0o640)
@@ -194,7 +194,7 @@ def a_file_that_becomes_public_is_named(base):
 @test(limit=60)
 def an_agent_without_root_installs_read_only_directories(base):
     rig.need_root("running as another user")
-    with Site(base) as s:
+    with Deployment(base) as s:
         a = s.agent("a", report=False, commands=(), install="files")
         a.binary = shutil.copy(rig.keelfs(), base)
         os.chmod(base, 0o755)
@@ -210,7 +210,7 @@ def an_agent_without_root_installs_read_only_directories(base):
 @test(limit=60)
 def the_check_sees_the_owner_that_the_directory_keeps(base):
     rig.need_root("changing owners")
-    with Site(base) as s:
+    with Deployment(base) as s:
         s.start("a", commands=(), install="files", check="test $(stat -c %U . version | xargs | tr ' ' ,) = root,nobody")
         s.deploy("one", "--owner", "nobody")
 
@@ -218,7 +218,7 @@ def the_check_sees_the_owner_that_the_directory_keeps(base):
 @test(limit=60)
 def the_target_can_be_one_file_and_the_check_sees_the_result(base):
     rig.need_root("the check's mount namespace")
-    with Site(base) as s:
+    with Deployment(base) as s:
         a, b = s.agent("a", commands=(), install="files"), s.agent("b", commands=(), install="files")
         a.configure(directory=str(a.directory / "version"), check="grep good %s/version" % a.directory)
         b.configure(check="grep good %s/version && test -e own" % b.directory)
@@ -235,7 +235,7 @@ def the_target_can_be_one_file_and_the_check_sees_the_result(base):
 
 @test(limit=60)
 def one_file_does_not_replace_a_whole_directory(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         a, = s.start("a", install="files")
         source = s.source("one", "other")
         s.launch(source).ends(0)
@@ -246,7 +246,7 @@ def one_file_does_not_replace_a_whole_directory(base):
 
 @test(limit=60, needs=("git",))
 def a_link_is_converted_and_a_commit_becomes_the_message(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         a, = s.start("a")
         source = s.source("one", "dropped")
         subprocess.run("git init -q . && git add . && git -c user.name=a -c user.email=a@b commit -qm 'Add files'",
@@ -265,7 +265,7 @@ def a_link_is_converted_and_a_commit_becomes_the_message(base):
 
 @test(limit=300, needs=("strace",))
 def a_crash_at_any_step_is_undone_at_the_next_start(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         a = s.agent("a", report=False, commands=(), install="files")
         one = write(s.source("one"), {"d/f": "1", "f": "1"})
         two = write(s.source("two"), {"d": "2", "f/g": "2"})
@@ -283,7 +283,7 @@ def a_crash_at_any_step_is_undone_at_the_next_start(base):
                                     "-e", "inject=%s:signal=KILL:when=%d" % (calls, number)])
                 mixed += tree(a.directory) not in (tree(one), tree(two))
                 is_confirmed = "confirmed: " + releases[1] in (a.home / "state/record").read_text()
-                a.endpoints = "127.0.0.1:%d" % s.members[0].peer  # no client is served there
+                a.endpoints = "127.0.0.1:%d" % s.members[0].peer_port  # no client is served there
                 a.configure(timeout="1ms")
                 a.once()
                 expect_equal((tree(a.directory), (a.directory / ".keelfs").exists()),
@@ -299,7 +299,7 @@ def a_crash_at_any_step_is_undone_at_the_next_start(base):
 def going_back_needs_no_free_space(base):
     rig.need_root("mounting a tmpfs")
     mount_tmpfs(base + "/a", "size=1m,nr_inodes=64")
-    with Site(base) as s:
+    with Deployment(base) as s:
         a, b = s.start("a", "b", commands=(), install="files")
         one = write(s.source("one"), {"old/f": "1"})
         s.launch(one).ends(0)
@@ -316,7 +316,7 @@ def going_back_needs_no_free_space(base):
 
 @test(limit=60)
 def a_checkout_with_umask_0_lets_nobody_else_write(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         a, = s.start("a", install="files")
         s.start("b")
         source = write(s.source("one"), {"d/f": "", "shared": ""})
@@ -334,7 +334,7 @@ def a_checkout_with_umask_0_lets_nobody_else_write(base):
 @test(limit=60)
 def the_service_sees_no_files_of_the_agent(base):
     """Apache's `Include DIRECTORY/` loads even hidden subdirectories."""
-    with Site(base) as s:
+    with Deployment(base) as s:
         a, = s.start("a", install="files", commands=(), reload="ls -A %s/a/conf >>%s/seen" % (base, base))
         s.start("b", commands=())
         s.paused(s.source("one"))
@@ -350,7 +350,7 @@ def the_service_sees_no_files_of_the_agent(base):
 def the_state_can_be_on_another_mount(base):
     rig.need_root("mounting a tmpfs")
     mount_tmpfs(base + "/state")
-    with Site(base) as s:
+    with Deployment(base) as s:
         a, = s.start("a", install="files", state=base + "/state")
         s.deploy("one")
         s.launch(s.source("two", "fail-reload")).ends(1, "stopped; all machines run")
@@ -360,7 +360,7 @@ def the_state_can_be_on_another_mount(base):
 @test(limit=60)
 def a_file_that_cannot_be_replaced_fails_the_check(base):
     rig.need_root("mounting")
-    with Site(base) as s:
+    with Deployment(base) as s:
         s.start("a", install="files")
         b, = s.start("b", install="files")
         sub, bound = str(b.directory / "sub"), str(b.directory / "version")

@@ -11,13 +11,13 @@ import subprocess
 import time
 
 from harness import joined, rig, tap
-from harness.deployed import PATIENT, Site
+from harness.deployed import PATIENT, Deployment
 from harness.tap import expect, expect_equal, test
 
 
 @test(limit=90)
 def health_is_tested_before_a_trial_and_after_a_rollback(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         dead = s.base / "dead"
         a, = s.start("a", install="files", commands=(), grace="0s", health="! test -e %s" % dead,
                      reload="cd %s; ! test -e a/conf/kill || touch dead; ! test -e a/conf/revive || rm dead" % base)
@@ -39,7 +39,7 @@ def health_is_tested_after_a_deployment_and_only_a_change_is_written(base):
         before, count = revision(), len(a.events("health"))
         tap.wait_until(lambda: len(a.events("health")) >= count + 3, 60, "more tests")
         expect_equal(revision(), before, "the revision")
-    with Site(base) as s:
+    with Deployment(base) as s:
         a, = s.start("a", install="files", commands=("health",), interval="100ms")
         s.deploy("one")
         expect_no_write()
@@ -54,7 +54,7 @@ def health_is_tested_after_a_deployment_and_only_a_change_is_written(base):
 
 @test(limit=120, soak="waits for tests that must not come")
 def without_an_interval_the_tests_end_with_the_deployment(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         a, = s.start("a", install="files", commands=("health",))
         s.deploy("one")
         a.stop()
@@ -71,7 +71,7 @@ def without_an_interval_the_tests_end_with_the_deployment(base):
 
 @test(limit=60)
 def a_service_gets_time_to_start(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         s.start("a", commands=(), grace="1h", reload=": >%s/probes" % base,
                 health="echo >>%s/probes; test $(wc -l <%s/probes) -gt 2" % (base, base))
         s.deploy("one")
@@ -79,7 +79,7 @@ def a_service_gets_time_to_start(base):
 
 @test(limit=90)
 def a_machine_retries_the_stable_release(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         s.deploy("one", "--skip-offline")
         a = s.agent("a", commands=(), install="files", reload="test -e %s/up" % base)
         a.start()
@@ -90,7 +90,7 @@ def a_machine_retries_the_stable_release(base):
 
 @test(limit=120)
 def a_release_that_closes_a_port_reaches_one_machine(base):
-    with Site(base) as s, socket.create_server(("127.0.0.1", 0)) as listener, socket.socket() as unused:
+    with Deployment(base) as s, socket.create_server(("127.0.0.1", 0)) as listener, socket.socket() as unused:
         unused.bind(("127.0.0.1", 0))
         port = listener.getsockname()[1]
         a, = s.start("a", ports="%d,%d" % (unused.getsockname()[1], port))
@@ -105,7 +105,7 @@ def a_release_that_closes_a_port_reaches_one_machine(base):
 
 @test(limit=120)
 def a_stage_has_at_most_one_member(base):
-    with Site(base, members=3) as s:
+    with Deployment(base, members=3) as s:
         s.start("n1", "n2", "n3", "w1", "w2", commands=())
         s.launch(s.source("one")).ends(0, "running on n1\nrunning on n2 w1 w2\nrunning on n3\n")
 
@@ -174,7 +174,7 @@ def status_names_the_machines_that_need_attention(base):
 
 @test(limit=120)
 def a_machine_that_goes_away_before_its_stage_is_skipped(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         a, b, c = s.start("a", "b", "c", commands=())
         flags = ("--skip-offline", "--offline-after", "%ds" % (10 * tap.SLOW))
         deployer = s.paused(s.source("one"), *flags)

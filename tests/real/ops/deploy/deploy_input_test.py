@@ -10,7 +10,7 @@ import subprocess
 import tarfile
 
 from harness import joined, rig, tap
-from harness.deployed import PATIENT, Site
+from harness.deployed import PATIENT, Deployment
 from harness.tap import expect, expect_equal, test
 
 
@@ -34,7 +34,7 @@ def archive(*members):
 @test(limit=60, needs=("tar",))
 def a_release_keeps_names_modes_owners_and_links(base):
     rig.need_root("chown")
-    with Site(base) as s:
+    with Deployment(base) as s:
         a, = s.start("a")
         source = s.source("one", "secret", "setuid", "é\n", "x" * 255, os.fsdecode(b"\xff"), "backup~")
         for name in (".git", "sub", "sub/empty"):
@@ -59,7 +59,7 @@ def a_release_keeps_names_modes_owners_and_links(base):
 
 @test(limit=60)
 def a_bad_source_or_flag_is_refused(base):
-    with Site(base, arguments=("--max-value-bytes", str(2 << 20))) as s:
+    with Deployment(base, arguments=("--max-value-bytes", str(2 << 20))) as s:
         s.start("a")
         os.mkdir(base + "/empty")
         os.makedirs(base + "/hollow/conf.d/empty")
@@ -96,7 +96,7 @@ def a_bad_archive_is_refused_and_writes_nothing(base):
         (archive("x" * 1025), "1024 bytes"), (archive("x" * 256), "File name too long"), (archive(), "no files"),
         (archive(("a", {"size": 20000}))[:10000], "larger than its archive"), (b"no archive", "invalid tar archive"),
         (archive(*("f%d" % n for n in range(20001))), "more than 20000 files"))
-    with Site(base) as s:
+    with Deployment(base) as s:
         a, = s.start("a")
         for data, error in cases:
             release = hashlib.sha256(data).hexdigest()
@@ -111,7 +111,7 @@ def a_bad_archive_is_refused_and_writes_nothing(base):
 
 @test(limit=400, soak="writes 20,000 files twice")
 def the_largest_release_is_deployed(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         a, = s.start("a")
         source = s.source("one")
         for n in range(19999):
@@ -124,7 +124,7 @@ def the_largest_release_is_deployed(base):
 @test(limit=60)
 def a_report_is_only_text(base):
     good = "state: %s\nrelease: original\nconfirmed: original\nattempt: %s\nstep: %d\nerror: %s\n"
-    with Site(base) as s:
+    with Deployment(base) as s:
         s.start("a", "z")
         (s.mount / "deploy/app/machines/huge").write_bytes(bytes(8 << 20))
         for name, value in (("junk", b"\xff\0"), ("stale", good % ("checked", "0" * 16, 1, "")), ("x/y", "x"),
@@ -144,7 +144,7 @@ def a_report_is_only_text(base):
 
 @test(limit=60)
 def settings_that_others_could_change_are_refused(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         a = s.agent("a")
         own = a.config
 
@@ -177,7 +177,7 @@ def settings_that_others_could_change_are_refused(base):
 def an_unprivileged_agent_checks_inside_the_candidate(base):
     rig.need_root("setpriv")
     os.chmod(base, 0o755)
-    with Site(base) as s:
+    with Deployment(base) as s:
         a = s.agent("a", commands=(), report=False, check="grep one version")
         subprocess.run(["chown", "-R", "nobody", a.home], check=True)
         program = shutil.copy(rig.keelfs(), base)

@@ -9,7 +9,7 @@ import signal
 import subprocess
 
 from harness import release, rig, tap
-from harness.deployed import Site, saved, tree, write
+from harness.deployed import Deployment, saved, tree, write
 from harness.tap import expect, expect_equal, test
 
 
@@ -19,7 +19,7 @@ def shell(script, directory):
 
 @test(limit=120)
 def going_back_restores_the_originals(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         a, = s.start("a", install="files", commands=("reload",))
         late = s.agent("late", install="files", commands=())
         for agent in (a, late):
@@ -52,7 +52,7 @@ def going_back_restores_the_originals(base):
 
 @test(limit=900, soak=release.IN_SOAK)
 def the_originals_of_0_5_0_come_from_its_copies(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         a = s.agent("a", install="files", commands=())
         a.binary = release.build("0.5.0")
         write(a.directory, {"hba": "package"})
@@ -72,7 +72,7 @@ def the_originals_of_0_5_0_come_from_its_copies(base):
 
 @test(limit=90)
 def a_failed_reload_stays_due(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         a, = s.start("a", install="files", commands=(), grace="0s", health="test -e %s/up" % base,
                      reload="cd %s; rm -f up; test ! -e refused && touch up" % base)
         s.deploy("one")
@@ -90,7 +90,7 @@ def a_failed_reload_stays_due(base):
 def files_keep_or_inherit_their_acls(base):
     rig.need_root("the check's mount namespace")
     show = "getfacl -n . own named sub sub/plain sub/new sub/d sub/d/new"
-    with Site(base) as s:
+    with Deployment(base) as s:
         a, = s.start("a", install="files", commands=(), check="%s >%s/seen" % (show, base))
         write(a.directory, {"own": "", "named": "", "sub/plain": ""})
         shell("chmod 600 own named; chown 4005 own; setfacl -m u:4001:r own named; setfacl -m d:u:4002:rx . -m d:u:4003:rx sub;"
@@ -114,7 +114,7 @@ def files_keep_or_inherit_their_acls(base):
 def a_new_path_gets_the_type_of_the_source(base):
     rig.need_root("the check's mount namespace")
     for is_file in (True, False):
-        with Site(rig.directory(base)) as s:
+        with Deployment(rig.directory(base)) as s:
             a = s.agent("a", install="files", commands=())
             a.configure(check="grep -r good %s" % a.directory)
             shutil.rmtree(a.directory)
@@ -128,7 +128,7 @@ def a_new_path_gets_the_type_of_the_source(base):
 
 @test(limit=60)
 def agent_add_names_dropped_settings_and_useless_patterns(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         def add(*flags):
             return subprocess.run([rig.keelfs(), "agent", "add", "app", "--endpoints", s.endpoints, "--install", "files",
                                    "--directory", base + "/app", "--health=", *flags], env={**os.environ, "KEELFS_ROOT": base},
@@ -148,7 +148,7 @@ def a_list_of_patterns_keeps_the_same_files_in_every_form(base):
     forms = {"local.conf, *.key": names[:2], "local.conf *.key": names[:2], "[local.conf, '*.key']": names[:2],
              "['local.conf,*.key']": names[:2], "'[k,l]ocal.conf'": names[:1], "[my file]": ["my file"], "'*,v'": [],
              "local.conf,\u00a0*.key": names[:2], r"my\ file": ["my file"]}
-    with Site(base) as s:
+    with Deployment(base) as s:
         for name in names:
             (s.source("one") / name).write_text("theirs")
         s.launch(s.source("one"), "--skip-offline").ends(0)
@@ -165,7 +165,7 @@ def a_list_of_patterns_keeps_the_same_files_in_every_form(base):
 
 @test(limit=60)
 def agent_add_sets_an_interval(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         def add(*flags):
             subprocess.run([rig.keelfs(), "agent", "add", "app", "--endpoints", s.endpoints, "--directory", base + "/app",
                             "--health=true", *flags], env={**os.environ, "KEELFS_ROOT": base}, check=True, capture_output=True)

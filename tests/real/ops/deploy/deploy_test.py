@@ -13,7 +13,7 @@ import subprocess
 import time
 
 from harness import rig, tap, waits
-from harness.deployed import Site, Wire
+from harness.deployed import Deployment, Wire
 from harness.tap import expect, expect_equal, test
 
 ALL = ("check", "reload", "health")
@@ -33,7 +33,7 @@ def has_ended(pid):
 @test(limit=90)
 def a_release_is_checked_everywhere_and_then_goes_live_in_stages(base):
     rig.need_root("the check's mount namespace")
-    with Site(base) as s:
+    with Deployment(base) as s:
         agents = s.start("a", "b", "c", "d", "e", "f")
         source = s.source("one", "2", "3", "4", "5")
         agents[5].hold("check")
@@ -64,7 +64,7 @@ def a_release_is_checked_everywhere_and_then_goes_live_in_stages(base):
 
 @test(limit=90)
 def the_status_lists_releases_and_an_earlier_one_can_be_deployed_again(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         a, b = s.start("a", "b")
         one, two = s.deploy("one"), s.deploy("two")
         status = s.launch("--status").ends(0)
@@ -82,7 +82,7 @@ def the_status_lists_releases_and_an_earlier_one_can_be_deployed_again(base):
 
 @test(limit=60)
 def a_dry_run_shows_the_difference_and_only_checks(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         a, = s.start("a")
         one = s.deploy("one")
         s.launch(s.source("two", "new"), "--dry-run").ends(
@@ -93,7 +93,7 @@ def a_dry_run_shows_the_difference_and_only_checks(base):
 
 @test(limit=90)
 def a_draft_on_the_mount_is_followed(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         a, = s.start("a")
         draft = s.mount / "draft"
         shutil.copytree(s.source("one"), draft)
@@ -114,7 +114,7 @@ def a_draft_on_the_mount_is_followed(base):
 @test(limit=90)
 def a_draft_on_the_mount_is_read_at_one_revision(base):
     names = ["f%d" % n for n in range(40)]
-    with Site(base) as s:
+    with Deployment(base) as s:
         a, = s.start("a", commands=())
 
         def write(number):
@@ -128,7 +128,7 @@ def a_draft_on_the_mount_is_read_at_one_revision(base):
 
 @test(limit=90)
 def deploying_the_same_release_again_replaces_local_changes(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         a, b = s.start("a", "b")
         one = s.deploy("one")
         (b.directory / "version").write_text("edited\n")
@@ -152,7 +152,7 @@ def deploying_the_same_release_again_replaces_local_changes(base):
 
 @test(limit=90)
 def a_machine_whose_link_was_replaced_fails_the_check(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         a, b = s.start("a", "b")
         s.deploy("one")
         for damage in (lambda: (b.directory.unlink(), b.directory.mkdir()),
@@ -169,7 +169,7 @@ def a_machine_whose_link_was_replaced_fails_the_check(base):
 
 @test(limit=60)
 def a_process_that_reload_leaves_running_can_still_print(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         os.mkfifo(base + "/go")
         a = s.agent("a", commands=(), report=False,
                     reload="cd %s; (timeout %d cat go && head -c 1000000 /dev/zero; echo $? >status) &" % (base, 60 * tap.SLOW))
@@ -182,7 +182,7 @@ def a_process_that_reload_leaves_running_can_still_print(base):
 
 @test(limit=60)
 def an_agent_without_reports_only_follows_stable(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         sidecar = s.agent("sidecar", report=False, commands=())
         expect_equal(sidecar.once().returncode, 1, "--once without a release")
         s.launch(s.source("one")).ends(1, "no machine has an agent")
@@ -203,7 +203,7 @@ def an_agent_without_reports_only_follows_stable(base):
 @test(limit=60)
 def a_failed_check_changes_nothing(base):
     rig.need_root("the check's mount namespace")
-    with Site(base) as s:
+    with Deployment(base) as s:
         agents = s.start("a", "b", "c")
         s.launch(s.source("bad", "fail-check-c")).ends(1, "c: check failed: the check says no\n", "no machine was changed")
         expect_equal((s.versions(), [a.events("reload") for a in agents]), (["original"] * 3, [[]] * 3))
@@ -213,7 +213,7 @@ def a_failed_check_changes_nothing(base):
 
 @test(limit=90)
 def a_failed_reload_or_health_takes_every_machine_back(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         a, = s.start("a")
         b, = s.start("b", commands=ALL)
         one = s.deploy("one", "--all-at-once")
@@ -227,7 +227,7 @@ def a_failed_reload_or_health_takes_every_machine_back(base):
 
 @test(limit=60)
 def health_is_repeated_until_the_trial_ends(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         a, = s.start("a", commands=ALL)
         b, = s.start("b")
         deployer = s.paused(s.source("one"))
@@ -238,7 +238,7 @@ def health_is_repeated_until_the_trial_ends(base):
 
 @test(limit=120)
 def a_command_that_hangs_is_killed(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         a = s.agent("a", commands=(), timeout="300ms", grace="0s")
         for command in ALL:
             pid = a.home / "pid"
@@ -255,7 +255,7 @@ def a_command_that_hangs_is_killed(base):
 
 @test(limit=60)
 def an_interrupted_deployer_takes_every_machine_back(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         a, b = s.start("a", "b")
         b.hold("check")
         deployer = s.launch(s.source("one"))
@@ -273,7 +273,7 @@ def an_interrupted_deployer_takes_every_machine_back(base):
 
 @test(limit=60)
 def a_signal_during_a_request_is_reported_as_an_interruption(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         s.start("a")
         wire, source = Wire(s.members[0], limit=100_000), s.source("one")
         (source / "large").write_bytes(os.urandom(500_000))
@@ -287,7 +287,7 @@ def a_signal_during_a_request_is_reported_as_an_interruption(base):
 
 @test(limit=60)
 def the_end_of_the_lease_takes_every_machine_back(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         a, b = s.start("a", "b")
         deployer = s.paused(s.source("one"))
         s.keelfs("lease", "revoke", s.keelfs("lease", "list").split()[-1])
@@ -299,7 +299,7 @@ def the_end_of_the_lease_takes_every_machine_back(base):
 
 @test(limit=120, soak=WAITS)
 def a_deployer_that_dies_or_is_suspended_takes_every_machine_back(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         a, b = s.start("a", "b")
         for how in (signal.SIGKILL, signal.SIGSTOP):
             deployer = s.paused(s.source("one"))
@@ -315,7 +315,7 @@ def a_deployer_that_dies_or_is_suspended_takes_every_machine_back(base):
 
 @test(limit=90)
 def an_interrupted_upload_leaves_nothing(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         s.start("a")
         source = s.source("large")
         (source / "data").write_bytes(os.urandom(6 << 20))
@@ -332,7 +332,7 @@ def an_interrupted_upload_leaves_nothing(base):
 
 @test(limit=60)
 def a_second_deployer_is_refused(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         s.start("a", "b")
         first = s.paused(s.source("one"))
         s.launch(s.source("two")).ends(1, "another deployment of 'app' is in progress", "host=", "program=keelfs")
@@ -344,7 +344,7 @@ def a_second_deployer_is_refused(base):
 
 @test(limit=120, soak=WAITS)
 def a_release_that_blocks_new_connections_is_abandoned(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         wire = Wire(s.members[0])
         a, = s.start("a", endpoints=wire.endpoint)
         b, = s.start("b")
@@ -359,7 +359,7 @@ def a_release_that_blocks_new_connections_is_abandoned(base):
 
 @test(limit=90)
 def a_machine_that_is_cut_off_during_the_pause_stops_the_rollout(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         wire = Wire(s.members[0])
         a, = s.start("a", endpoints=wire.endpoint)
         b, = s.start("b")
@@ -376,7 +376,7 @@ def a_machine_that_is_cut_off_during_the_pause_stops_the_rollout(base):
 
 @test(limit=180, soak=WAITS)
 def without_a_quorum_a_machine_abandons_the_trial(base):
-    with Site(base, members=3) as s:
+    with Deployment(base, members=3) as s:
         a, b = s.start("a", "b")
         deployer = s.paused(s.source("one"))
         for m in s.members[1:]:
@@ -394,7 +394,7 @@ def without_a_quorum_a_machine_abandons_the_trial(base):
 
 @test(limit=120)
 def a_trial_continues_when_the_leader_dies(base):
-    with Site(base, members=3) as s:
+    with Deployment(base, members=3) as s:
         a, b = s.start("a", "b")
         deployer = s.paused(s.source("one"))
         leader, = [m for m in s.members if m.name == (s.mount / ".keelfs/leader").read_text().strip()]
@@ -406,7 +406,7 @@ def a_trial_continues_when_the_leader_dies(base):
 
 @test(limit=60)
 def a_machine_that_restarts_during_a_trial_goes_back_without_the_cluster(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         wire = Wire(s.members[0])
         a, = s.start("a", endpoints=wire.endpoint)
         s.start("b")
@@ -439,7 +439,7 @@ def miss_the_commit(s, wire):
 
 @test(limit=180, soak=WAITS)
 def a_machine_that_misses_the_commit_goes_back_until_it_is_connected(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         wire = Wire(s.members[0])
         a = miss_the_commit(s, wire)
         a.runs("original")
@@ -450,7 +450,7 @@ def a_machine_that_misses_the_commit_goes_back_until_it_is_connected(base):
 
 @test(limit=120)
 def an_offline_machine_catches_up_with_its_own_checks(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         a, = s.start("a")
         a.stop()
         source = s.source("one", "fail-reload-a")
@@ -471,7 +471,7 @@ def an_offline_machine_catches_up_with_its_own_checks(base):
 
 @test(limit=60)
 def the_files_stay_when_the_cluster_is_down_at_boot(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         a, = s.start("a")
         s.deploy("one")
         a.kill()
@@ -488,7 +488,7 @@ def the_files_stay_when_the_cluster_is_down_at_boot(base):
 
 @test(limit=60)
 def compaction_changes_nothing(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         wire = Wire(s.members[0])
         a, b = s.start("a", endpoints=wire.endpoint) + s.start("b")
         one = s.deploy("one")
@@ -504,7 +504,7 @@ def compaction_changes_nothing(base):
 
 @test(limit=60)
 def machines_keep_what_they_run_when_keys_are_missing_or_damaged(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         a, = s.start("a")
         one, two = s.deploy("one"), s.deploy("two")
         s.put("releases/" + one, "damaged")
@@ -530,7 +530,7 @@ def machines_keep_what_they_run_when_keys_are_missing_or_damaged(base):
 
 @test(limit=90)
 def machines_follow_a_direct_write_and_a_restore(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         a, b = s.start("a", "b")
         one = s.deploy("one")
         s.keelfs("snapshot", "save", base + "/snapshot")
@@ -555,7 +555,7 @@ def machines_follow_a_direct_write_and_a_restore(base):
 
 @test(limit=240, needs=("strace",))
 def a_crash_at_any_step_leaves_one_whole_release(base):
-    with Site(base) as s:
+    with Deployment(base) as s:
         source = s.source("one")
         (source / "sub").mkdir()
         (source / "sub/last").write_text("one\n")
@@ -574,7 +574,7 @@ def a_crash_at_any_step_leaves_one_whole_release(base):
                 expect_equal(sorted(os.listdir(a.directory)), whole, a.name)
                 record = a.home / "state/record"
                 is_confirmed = record.exists() and "confirmed: " + s.get("stable") in record.read_text()
-                a.endpoints = "127.0.0.1:%d" % s.members[0].peer  # no client is served there
+                a.endpoints = "127.0.0.1:%d" % s.members[0].peer_port  # no client is served there
                 a.configure(timeout="1ms", reload="")
                 a.once()
                 expect_equal(a.version(), "one" if is_confirmed else "original", a.name + " after its restart")
@@ -591,7 +591,7 @@ def a_full_disk_refuses_a_release_and_still_lets_a_machine_go_back(base):
     os.mkdir(base + "/a")
     tap.AT_END.append(lambda: rig.unmount(base + "/a"))
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m,nr_inodes=64", "small", base + "/a"], check=True)
-    with Site(base) as s:
+    with Deployment(base) as s:
         a, b = s.start("a", "b", commands=())
         s.deploy("one")
         large = s.source("large")
@@ -611,7 +611,7 @@ def a_full_disk_refuses_a_release_and_still_lets_a_machine_go_back(base):
 
 @test(limit=120, needs=("strace",), soak="watches an idle agent for 25 s")
 def an_idle_agent_sends_only_pings(base):
-    with Site(base, members=3) as s:
+    with Deployment(base, members=3) as s:
         a, = s.start("a")
         s.deploy("one")
         time.sleep(1)
@@ -639,7 +639,7 @@ def sent_bytes(members, port):
 
 @test(limit=600, soak="runs 200 agents")
 def a_megabyte_reaches_200_agents_in_30_seconds(base):
-    with Site(base, members=3) as s:
+    with Deployment(base, members=3) as s:
         agents = s.start(*("m%03d" % n for n in range(200)), commands=(), check="true", reload="true", health="true")
         source = s.source("one")
         for n in range(20):
@@ -662,7 +662,7 @@ def a_failed_deployment_stays_in_the_status_until_one_succeeds(base):
     def failure():
         return json.loads(s.keelfs("deploy", "app", "--status", "-w", "json"))["failed"]
 
-    with Site(base) as s:
+    with Deployment(base) as s:
         s.start("a", "b")
         s.launch(s.source("bad", "fail-reload")).ends(1)
         s.launch("--status").ends(0, "\nfailed: %.8s at " % failure()["id"], "program=keelfs\n  a: ", "the reload says no")

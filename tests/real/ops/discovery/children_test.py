@@ -29,7 +29,7 @@ def family(pid):
     return [pid, *(p for child in children.split() for p in family(int(child)))]
 
 
-class Server:
+class SignalLogger:
     def __init__(self, site, *words, stdin=subprocess.DEVNULL, wrap=("setsid",)):
         self.log = "%s/%d.signals" % (site.base, len(site.started))
         self.process = subprocess.Popen([*wrap, "env", "--default-signal", rig.keelfs(), "--endpoints", site.endpoints,
@@ -89,7 +89,7 @@ def each_signal_reaches_the_command_once(base):
     with site_of(base) as site:
         for words in (FENCE, REGISTER):
             for send in (os.kill, os.killpg, to_all, by_name):
-                server = Server(site, *words)
+                server = SignalLogger(site, *words)
                 for number in (signal.SIGHUP, signal.SIGTERM):
                     send(server.process.pid, number)
                     server.logs(number.name[3:].encode())
@@ -102,7 +102,7 @@ def a_command_keeps_its_terminal(base):
     keyboard, terminal = os.openpty()
     with site_of(base) as site:
         os.write(keyboard, b"line\n")
-        server = Server(site, *FENCE, "sh", "-c", 'read _ && exec "$@"', "sh", stdin=terminal, wrap=("setsid", "--ctty"))
+        server = SignalLogger(site, *FENCE, "sh", "-c", 'read _ && exec "$@"', "sh", stdin=terminal, wrap=("setsid", "--ctty"))
         for _ in range(2):
             os.write(keyboard, b"\x03")
             server.logs(b"INT")
@@ -116,7 +116,7 @@ def a_command_keeps_its_terminal(base):
 def a_server_behind_a_script_gets_sigterm_and_time_to_finish(base):
     with site_of(base) as site:
         for words, script in ((REGISTER, '"$@"; :'), (FENCE, 'setsid "$@"; :'), (FENCE, 'trap : TERM; "$@"; :')):
-            server = Server(site, *words, "sh", "-c", script, "sh")
+            server = SignalLogger(site, *words, "sh", "-c", script, "sh")
             server.process.terminate()
             server.logs(b"TERM")
             if words is FENCE:
@@ -129,7 +129,7 @@ def a_server_behind_a_script_gets_sigterm_and_time_to_finish(base):
 @test(limit=60)
 def a_killed_lock_gives_its_command_sigterm(base):
     with site_of(base) as site:
-        server = Server(site, *FENCE)
+        server = SignalLogger(site, *FENCE)
         os.killpg(server.process.pid, signal.SIGKILL)
         server.logs(b"TERM")
         os.kill(server.pid, signal.SIGKILL)

@@ -13,7 +13,7 @@ import threading
 import time
 import urllib.request
 
-from harness import rig, served, tap
+from harness import cluster, rig, tap
 from harness.calls import put, read, read_or_none
 from harness.discovery import LINE, Commands, is_alive, pid_in, site_of
 from harness.ports import free_ports
@@ -229,8 +229,8 @@ def a_revoked_lock_ends_its_command_and_the_next_candidate_runs(base):
 
 @contextlib.contextmanager
 def three(base):
-    members = served.members_of(base, 3)
-    with served.Running(members), contextlib.closing(Commands(base, ",".join(m.url for m in members))) as site:
+    members = cluster.members_of(base, 3)
+    with cluster.running(members), contextlib.closing(Commands(base, ",".join(m.url for m in members))) as site:
         site.members = members
         yield site
 

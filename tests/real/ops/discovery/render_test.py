@@ -131,7 +131,7 @@ def the_check_sees_one_file_with_its_acl(base):
 @test(limit=60)
 def a_symbolic_link_is_skipped(base):
     rig.need_fuse()
-    with deployed.Site(base) as s:
+    with deployed.Deployment(base) as s:
         (s.mount / "a").write_text("1")
         (s.mount / "b").symlink_to("a")
         s.keelfs("render", "/", "--to", base + "/list", "--each", LINE, "--once")

@@ -8,19 +8,20 @@ import shutil
 import signal
 import subprocess
 
-from harness import calls, metrics, remote, rig, tap
+from harness import calls, commands, metrics, remote, rig, tap
 from harness.cable import Cable
 from harness.locks import Job, own_interface
+from harness.member import Member, standalone
 from harness.tap import expect, expect_equal, test
 
 STRANGER = 54321
 
 
-class Site:
+class LockedCommand:
     """A member, and a command under `keelfs lock` that reaches it through a cable."""
 
     def __init__(self, base):
-        self.server = remote.Server(base)
+        self.server = standalone(base)
         self.cable = Cable(self.server.port)
         self.job, self.log, self.holder = Job(base + "/job"), base + "/said", None
         self.server.start()
@@ -32,9 +33,7 @@ class Site:
         self.job.works()
 
     def run(self, *words):
-        done = remote.run("--endpoints", self.server.endpoint, "--command-timeout=60s", *words)
-        expect_equal(done.returncode, 0, done.stderr)
-        return done.stdout
+        return commands.output(self.server, *words)
 
     def says(self, text):
         tap.wait_until(lambda: text.encode() in calls.read(self.log), 60, repr(text))
@@ -47,7 +46,7 @@ class Site:
 
 
 def site_of(base):
-    return contextlib.closing(Site(base))
+    return contextlib.closing(LockedCommand(base))
 
 
 @test(limit=120)
@@ -200,7 +199,7 @@ def a_command_of_another_user_is_refused_and_such_a_descendant_is_named(base):
 
 @test(limit=120)
 def a_path_on_a_mount_is_refused(base):
-    node = rig.Node(base, mounts=("m",)).serve_clients()
+    node = Member(base, mounts=("m",)).serve_clients()
     with contextlib.closing(node):
         node.start()
         path, flags = node.mounts[0] + "/job.lock", ("--endpoints", node.endpoint)

@@ -13,10 +13,10 @@ import re
 import subprocess
 import urllib.request
 
-from harness import ROOT, rig, tap
+from harness import ROOT, cluster, rig, tap
 from harness.ports import free_ports
-from harness.served import Running, ctl, hash_of, keelfs, members_of, status
-from harness.stock_etcd import Etcd, Taken, sums, versions
+from harness.served import ctl, hash_of, keelfs, status
+from harness.stock_etcd import Etcd, successor_of, sums, versions
 from harness.tap import expect, expect_equal, test
 
 
@@ -42,8 +42,8 @@ def content(member):
 
 def restore(path, member, *words):
     return keelfs("snapshot", "restore", path, "--data-dir", member.data, "--name", "n1", "--initial-cluster",
-                  member.initial, "--initial-cluster-token", "test", "--initial-advertise-peer-urls",
-                  member.own, *words)
+                  member.initial_cluster, "--initial-cluster-token", "test", "--initial-advertise-peer-urls",
+                  member.peer_url, *words)
 
 
 @test(limit=240)
@@ -59,10 +59,10 @@ def a_snapshot_of_etcd_is_restored_and_one_of_ours_in_etcd(base):
             fill(one)
             before = content(one)
             ctl(one, "snapshot", "save", theirs)
-        two = members_of(os.path.join(place, "two"), 1)[0]
+        two = cluster.members_of(os.path.join(place, "two"), 1)[0]
         code, _, err = restore(theirs, two)
         expect_equal(code, 0, "restore of a snapshot of %s: %s" % (version, err))
-        with Running([two]):
+        with cluster.running([two]):
             expect_equal(content(two), before, "what keelfs has of %s" % version)
             ctl(two, "put", "/a/new", "of keelfs")
             after = content(two)
@@ -73,7 +73,7 @@ def a_snapshot_of_etcd_is_restored_and_one_of_ours_in_etcd(base):
         expect_equal(state["revision"], after[3], "revision that %s reads" % version)
         expect_equal("%08x" % state["hash"], keelfs("snapshot", "status", ours)[1].split(",")[0], "both hashes")
         three.tool("snapshot", "restore", ours, "--data-dir", three.data, "--name", "n1", "--initial-cluster",
-                   three.initial, "--initial-cluster-token", "test", "--initial-advertise-peer-urls", three.own)
+                   three.initial_cluster, "--initial-cluster-token", "test", "--initial-advertise-peer-urls", three.peer_url)
         with three:
             three.ready()
             expect_equal(content(three), after, "what %s has of keelfs" % version)
@@ -95,9 +95,9 @@ def a_value_that_grew_in_etcd_is_restored_once_and_etcd_makes_no_compact_snapsho
         expect(code != 0 and "does not support --compact" in err, "--compact: %s" % err)
         expect_equal([name for name in os.listdir(base) if name.startswith("etcd.db")], [], "files left")
         ctl(one, "snapshot", "save", saved)
-    two = members_of(os.path.join(base, "two"), 1)[0]
+    two = cluster.members_of(os.path.join(base, "two"), 1)[0]
     expect_equal(restore(saved, two)[0], 0, "exit status of the restore")
-    with Running([two]):
+    with cluster.running([two]):
         expect_equal(hash_of(two), before, "HashKV")
         expect(status(two)["dbSizeInUse"] < 200000, "the store has %d bytes" % status(two)["dbSizeInUse"])
 
@@ -133,26 +133,26 @@ def users_and_roles_come_along(base):
             before = secured(one)
             ctl(one, "--user", "root:secret", "snapshot", "save", saved)
             ctl(one, "--user", "root:secret", "put", "last", "so that its db has all that was before")
-        two = members_of(os.path.join(place, "two"), 1)[0]
+        two = cluster.members_of(os.path.join(place, "two"), 1)[0]
         code, _, err = restore(saved, two)
         expect_equal(code, 0, "restore: %s" % err)
-        with Running([two]):
+        with cluster.running([two]):
             expect_equal(secured(two), before, "what keelfs restored of %s" % version)
             ctl(two, "--user", "root:secret", "snapshot", "save", back)
             code, _, err = keelfs("--endpoints", two.url, "--user", "root:secret", "--command-timeout=60s",
                                   "snapshot", "save", "--compact", saved + ".compact")
             expect_equal(code, 0, "save --compact: %s" % err)
-        compact = members_of(os.path.join(place, "compact"), 1)[0]
+        compact = cluster.members_of(os.path.join(place, "compact"), 1)[0]
         expect_equal(restore(saved + ".compact", compact)[0], 0, "exit status of the restore")
-        with Running([compact]):
+        with cluster.running([compact]):
             expect_equal(secured(compact), before, "what a compact snapshot restored")
         three = Etcd(folder, os.path.join(place, "second"))
         three.tool("snapshot", "restore", back, "--data-dir", three.data, "--name", "n1", "--initial-cluster",
-                   three.initial, "--initial-cluster-token", "test", "--initial-advertise-peer-urls", three.own)
+                   three.initial_cluster, "--initial-cluster-token", "test", "--initial-advertise-peer-urls", three.peer_url)
         with three:
             tap.wait_until(lambda: "root" in ctl(three, "--user", "root:secret", "user", "list", check=False), 30, "etcd")
             expect_equal(secured(three), before, "what %s has of keelfs" % version)
-        with Running([Taken(one)]) as (four,):
+        with cluster.running([successor_of(one)]) as (four,):
             expect_equal(secured(four), before, "what was taken over of %s" % version)
         tap.note("etcd %s" % version)
 
@@ -166,7 +166,7 @@ def an_etcd_member_whose_peer_was_removed_is_healthy_with_its_old_flags(base):
         one.ready()
         added = json.loads(ctl(one, "member", "add", "n2", "--learner", "--peer-urls", gone, "-w", "json"))
         ctl(one, "member", "remove", "%x" % added["member"]["ID"])
-    with Running([Taken(one, "--initial-cluster", "%s,n2=%s" % (one.initial, gone))]) as (taken,):
+    with cluster.running([successor_of(one, "--initial-cluster", "%s,n2=%s" % (one.initial_cluster, gone))]) as (taken,):
         expect_equal(status(taken).get("errors"), None, "errors")
 
 
@@ -190,11 +190,11 @@ def a_stopped_etcd_member_is_taken_over_with_all_it_acknowledged(base):
         db = open(os.path.join(one.data, "member", "snap", "db"), "rb").read()
         expect(b"in the log alone" not in db, "the db has the last write already: nothing is shown")
         one.flags.pop()
-        with Running([Taken(one)]) as (two,):
+        with cluster.running([successor_of(one)]) as (two,):
             expect_equal(content(two), before, "what was taken over of %s" % version)
             expect_equal(ctl(two, "member", "list"), members, "the members")
             ctl(two, "put", "last", "of keelfs")
-        with Running([Taken(one)]) as (two,):
+        with cluster.running([successor_of(one)]) as (two,):
             expect("of keelfs" in ctl(two, "get", "last"), "after another start")
         expect_equal(sums(os.path.join(one.data, "member")), files, "etcd's files")
         tap.note("etcd %s" % version)
@@ -217,7 +217,7 @@ def a_log_on_a_disk_of_its_own_is_taken_over_too(base):
     files = sums(log)
     expect(files, "etcd's log is elsewhere")
     for _ in range(2):  # and once more with the same flags
-        with Running([Taken(one)]) as (two,):
+        with cluster.running([successor_of(one)]) as (two,):
             expect_equal(content(two), before, "what was taken over")
             expect("that directory still holds etcd's write-ahead log" in two.output(), two.output())
     expect_equal(sums(log), files, "etcd's log")
@@ -239,7 +239,7 @@ def three_etcd_members_are_taken_over_together(base):
     members, before = ctl(trio[0], "member", "list"), content(trio[0])
     for m in trio:
         m.__exit__()
-    with Running([Taken(m) for m in trio]) as nodes:
+    with cluster.running([successor_of(m) for m in trio]) as nodes:
         tap.wait_until(lambda: ctl(nodes[0], "member", "list", check=False).count(", false") == 3, 30,
                        "all of them to vote", pause=0.2)
         for node in nodes:
@@ -259,7 +259,7 @@ def a_cluster_that_grew_is_taken_over_and_serves_when_it_is_ready(base):
     # An initial member's ID is the SHA-1 of its URL and the token. Choose a token that puts both IDs in the upper
     # half.
     token = next(t for t in map(str, range(1000))
-                 if all(hashlib.sha1((m.own + t).encode()).digest()[0] >= 0x80 for m in pair))
+                 if all(hashlib.sha1((m.peer_url + t).encode()).digest()[0] >= 0x80 for m in pair))
     for m in pair:
         m.flags += ["--initial-cluster-token", token, "--strict-reconfig-check=false"]
     with pair[0], pair[1]:
@@ -270,13 +270,13 @@ def a_cluster_that_grew_is_taken_over_and_serves_when_it_is_ready(base):
             if added < 1 << 63:
                 break
             ctl(one, "member", "remove", "%x" % added)
-        for refused, why in ((["add", "again", "--peer-urls", one.own], "already exists"),
+        for refused, why in ((["add", "again", "--peer-urls", one.peer_url], "already exists"),
                              (["update", "abc", "--peer-urls", "http://127.0.0.1:1"], "not found")):
             said = ctl(one, "member", *refused, check=False)
             expect(why in said, said)
         ctl(one, "put", "last", "of etcd")
         members = ctl(one, "member", "list")
-    with Running([Taken(m) for m in pair]) as nodes:
+    with cluster.running([successor_of(m) for m in pair]) as nodes:
         for node in nodes:  # at once, and not by a client that retries
             request = urllib.request.Request(node.url + "/v3/kv/put", b'{"key": "YQ=="}')
             urllib.request.urlopen(request).close()
@@ -289,7 +289,7 @@ def a_cluster_that_grew_is_taken_over_and_serves_when_it_is_ready(base):
 def mirrors_work_both_ways(base):
     rig.need_program("etcd", "etcdctl")
     folder, _ = next(versions())
-    with Etcd(folder, os.path.join(base, "etcd")) as one, Running(members_of(base, 1)) as (two,):
+    with Etcd(folder, os.path.join(base, "etcd")) as one, cluster.running(cluster.members_of(base, 1)) as (two,):
         one.ready()
         for source, to, prefix in ((one, two, "/a/"), (two, one, "/b/")):
             ctl(source, "put", prefix + "before", "x")

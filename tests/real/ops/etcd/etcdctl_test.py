@@ -17,6 +17,7 @@ import urllib.request
 
 from harness import calls, cluster, rig, tap, waits
 from harness.inotify import Watcher
+from harness.member import Member
 from harness.tap import expect, expect_equal, test
 
 NEEDS = ("etcdctl",)
@@ -410,8 +411,8 @@ def what_a_member_does_is_counted(base):
 
 @test(limit=60, needs=NEEDS)
 def a_key_put_here_and_renamed_over_another_keeps_its_inode_number(base):
-    node = rig.Node(base=base, arguments=["--listen-client-urls", "http://127.0.0.1:0",
-                                          "--advertise-client-urls", ADVERTISED])
+    node = Member(base=base, arguments=["--listen-client-urls", "http://127.0.0.1:0",
+                                        "--advertise-client-urls", ADVERTISED])
     try:
         node.start()
         endpoint = "127.0.0.1:%d" % port_of(node)
@@ -433,8 +434,8 @@ def a_key_put_here_and_renamed_over_another_keeps_its_inode_number(base):
 @test(limit=60, needs=NEEDS)
 def a_save_with_a_backup_is_seen_as_its_steps(base):
     """What a watch has of it: no key twice in a revision."""
-    node = rig.Node(base=base, arguments=["--listen-client-urls", "http://127.0.0.1:0",
-                                          "--advertise-client-urls", ADVERTISED])
+    node = Member(base=base, arguments=["--listen-client-urls", "http://127.0.0.1:0",
+                                        "--advertise-client-urls", ADVERTISED])
     try:
         node.start()
         endpoint = "127.0.0.1:%d" % port_of(node)
@@ -472,8 +473,8 @@ def events_of(lines):
 def an_emptied_directory_stays_for_who_holds_it(base):
     """A service's last instance leaves, and a new one comes: whoever watches,
     or works there, goes on.  Where nobody does the directory has gone."""
-    node = rig.Node(base=base, arguments=["--listen-client-urls", "http://127.0.0.1:0",
-                                          "--advertise-client-urls", ADVERTISED])
+    node = Member(base=base, arguments=["--listen-client-urls", "http://127.0.0.1:0",
+                                        "--advertise-client-urls", ADVERTISED])
     try:
         node.start()
         endpoint = "127.0.0.1:%d" % port_of(node)

@@ -6,10 +6,10 @@ import contextlib
 import os
 import shutil
 
-from harness import release, rig, tap
+from harness import cluster, release, rig, tap
 from harness.ports import free_ports
-from harness.served import Running, ctl, status
-from harness.stock_etcd import Etcd, Taken, sums, versions
+from harness.served import ctl, status
+from harness.stock_etcd import Etcd, successor_of, sums, versions
 from harness.tap import expect, expect_equal, test
 
 
@@ -43,7 +43,7 @@ def marker(m):
 
 
 def in_keelfs(group, expected, new=None):
-    with Running([Taken(m) for m in group]) as nodes:
+    with cluster.running([successor_of(m) for m in group]) as nodes:
         expect_equal([value(n) for n in nodes], [expected] * len(group), "the values")
         if new:
             ctl(nodes[0], "put", "k", new)
@@ -53,7 +53,7 @@ def in_keelfs(group, expected, new=None):
 
 def expect_refusal(group, words):
     with contextlib.ExitStack() as stack:
-        nodes = [stack.enter_context(contextlib.closing(Taken(m))) for m in group]
+        nodes = [stack.enter_context(contextlib.closing(successor_of(m))) for m in group]
         for n in nodes:
             n.spawn()
         for n in nodes:
@@ -104,7 +104,7 @@ def writes_under_an_earlier_release_are_not_discarded(base):
         one, = group = members(os.path.join(base, ends[0]), 1)
         in_etcd(group, "put", "k", "first")
         in_keelfs(group, "first")
-        with contextlib.closing(Taken(one)) as old:
+        with contextlib.closing(successor_of(one)) as old:
             old.binary = release.build("0.5.0")
             for end, words in zip(ends, (["put", "k", "of 0.5.0"], ["defrag"])):
                 old.start(30)
@@ -120,7 +120,7 @@ def writes_under_an_earlier_release_are_not_discarded(base):
 def an_empty_etcd_does_not_replace_the_only_copy(base):
     one, = group = members(base, 1)
     in_etcd(group, "put", "k", "first")
-    with Running([Taken(one)]) as (node,):
+    with cluster.running([successor_of(one)]) as (node,):
         ctl(node, "defrag")  # trims the WAL, which must not look like a write
     in_etcd(group, "put", "k", "second")
     in_keelfs(group, "second")
@@ -140,9 +140,9 @@ def a_mount_and_an_expiry_are_not_writes(base):
         ctl(one.ready(), "put", "/kept", "1")
         ctl(one, "lease", "grant", "3")
     os.mkdir(base + "/m")
-    node = Taken(one)
+    node = successor_of(one)
     node.mounts = [base + "/m"]
-    with Running([node]):
+    with cluster.running([node]):
         expect_equal(open(base + "/m/kept").read(), "1", "the file")
         tap.wait_until(lambda: "found 0" in ctl(node, "lease", "list"), 30, "the expiry", pause=0.5)
     expect(not os.path.exists(marker(one)), "etcd is locked out")
@@ -151,12 +151,12 @@ def a_mount_and_an_expiry_are_not_writes(base):
 @test(limit=120)
 def three_members_start_on_a_restore_that_etcd_has_not_served(base):
     group = members(base, 3)
-    with Running([Taken(members(base + "/old", 1)[0])]) as (node,):
+    with cluster.running([successor_of(members(base + "/old", 1)[0])]) as (node,):
         ctl(node, "put", "k", "saved")
         ctl(node, "snapshot", "save", base + "/db")
     for number, m in enumerate(group, 1):
         m.tool("snapshot", "restore", base + "/db", "--data-dir", m.data, "--name", "n%d" % number,
-               "--initial-cluster", m.initial, "--initial-advertise-peer-urls", m.own)
+               "--initial-cluster", m.initial_cluster, "--initial-advertise-peer-urls", m.peer_url)
     in_keelfs(group, "saved", "new")
 
 
@@ -175,7 +175,7 @@ def membership_changes_that_etcd_refused_are_ignored(base):
         with m:
             m.ready()
             learner = ctl(m, "member", "add", "n2", "--learner", "--peer-urls", other).split()[1]
-            expect_refused_change(m, "already exists", "add", "voter", "--peer-urls", other + "," + m.own)
+            expect_refused_change(m, "already exists", "add", "voter", "--peer-urls", other + "," + m.peer_url)
             expect_refused_change(m, "already exists", "update", "%x" % status(m)["header"]["member_id"],
                                   "--peer-urls", other)
             ctl(m, "member", "remove", learner)
@@ -183,7 +183,7 @@ def membership_changes_that_etcd_refused_are_ignored(base):
             if has_write:
                 ctl(m, "put", "k", "kept")
             listed = ctl(m, "member", "list")
-        with Running([Taken(m)]) as (node,):
+        with cluster.running([successor_of(m)]) as (node,):
             expect_equal(ctl(node, "member", "list"), listed, "the members")
             expect_equal(value(node), "kept" if has_write else "", "the value")
 
@@ -193,11 +193,11 @@ def a_member_at_the_url_of_another_does_not_count_twice(base):
     group = members(base, 3)
     in_etcd(group, "put", "k", "kept")
     first, absent, both = group
-    with contextlib.closing(Taken(first)) as one, \
-            contextlib.closing(Taken(both, "--listen-peer-urls", both.own + "," + absent.own)) as two:
+    with contextlib.closing(successor_of(first)) as one, \
+            contextlib.closing(successor_of(both, "--listen-peer-urls", both.peer_url + "," + absent.peer_url)) as two:
         one.spawn()
         two.spawn()
-        tap.wait_until(lambda: "responds at " + absent.own in one.output(), 40, "the warning")
+        tap.wait_until(lambda: "responds at " + absent.peer_url in one.output(), 40, "the warning")
         expect("migrated from etcd" not in one.output() + two.output(), "a member converted without the third log")
     in_keelfs(group, "kept")
 

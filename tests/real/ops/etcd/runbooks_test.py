@@ -11,9 +11,10 @@ import time
 import urllib.error
 import urllib.request
 
-from harness import gateway, rig, tap
-from harness.served import Running, keelfs
-from harness.stock_etcd import Etcd, Taken, versions
+from harness import cluster, gateway, rig, tap
+from harness.member import Member
+from harness.served import keelfs
+from harness.stock_etcd import Etcd, successor_of, versions
 from harness.tap import expect, expect_equal, test
 
 NEEDS = ("etcd", "etcdctl")
@@ -28,7 +29,7 @@ class DataDirectory:
 
     def run(self, expected, *values):
         """Checks the key, puts each value and saves a snapshot of that name. Kills keelfs, and returns its log."""
-        with Running([Taken(self.etcd, *self.flags)]) as (node,):
+        with cluster.running([successor_of(self.etcd, *self.flags)]) as (node,):
             expect_equal(gateway.get(node, "k"), expected.encode(), "the value")
             for value in values:
                 expect(gateway.put(node, "k", value.encode()), "the put failed")
@@ -36,7 +37,7 @@ class DataDirectory:
             return node.output()
 
     def refusal(self, words):
-        with contextlib.closing(Taken(self.etcd, *self.flags)) as node:
+        with contextlib.closing(successor_of(self.etcd, *self.flags)) as node:
             node.spawn()
             expect_equal(node.reap(20), 1, "the exit status")
             expect(words in node.output(), node.output())
@@ -44,7 +45,7 @@ class DataDirectory:
 
     def restore_words(self, snapshot, to):
         return ["snapshot", "restore", self.base + "/" + snapshot, "--data-dir", to, "--name", "n1", "--initial-cluster",
-                self.etcd.initial, "--initial-cluster-token", "test", "--initial-advertise-peer-urls", self.etcd.own]
+                self.etcd.initial_cluster, "--initial-cluster-token", "test", "--initial-advertise-peer-urls", self.etcd.peer_url]
 
     def move_in(self, snapshot):
         self.etcd.tool(*self.restore_words(snapshot, self.base + "/new"))
@@ -110,7 +111,7 @@ def a_restored_member_directory_refuses_the_wal_of_an_earlier_restore(base):
     def restore(wal_to):
         m.remove("store", "wal", "proxy")
         m.move_in("good")
-        with Running([Taken(m.etcd)]) as (node,):
+        with cluster.running([successor_of(m.etcd)]) as (node,):
             expect_equal(gateway.get(node, "k"), b"good", "the value")
             node.stop()
         os.rename(m.data + "/wal", wal_to)
@@ -149,7 +150,7 @@ def the_other_steps_do_what_the_guide_says(base):
     m.run("later")
     shutil.rmtree(m.data)
     expect_equal(keelfs(*m.restore_words("copy", m.data), "--skip-hash-check")[0], 0, "the restore")
-    with Running([Taken(m.etcd)]) as (node,):
+    with cluster.running([successor_of(m.etcd)]) as (node,):
         expect_equal(gateway.get(node, "k"), b"migrated", "the value in member/snap/db")
         try:
             status = urllib.request.urlopen(node.url + "/v2/keys/k").status
@@ -175,7 +176,7 @@ def a_member_warns_if_an_election_outlasts_its_mounts_timeout(base):
     for election_ms, timeout, warns in (("4000", "5s", False), ("4001", "5s", True), ("5000", "7s", False)):
         os.mkdir(base + "/" + election_ms)
         flags = ["--election-timeout", election_ms, "--mount-options", "timeout=" + timeout]
-        with Running([rig.Node(base=base + "/" + election_ms, mounts=("m",), arguments=flags)]) as (node,):
+        with cluster.running([Member(base=base + "/" + election_ms, mounts=("m",), arguments=flags)]) as (node,):
             expect_equal("lower --election-timeout" in node.output(), warns, node.output())
 
 

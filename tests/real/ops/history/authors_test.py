@@ -14,7 +14,7 @@ import threading
 import urllib.error
 import urllib.request
 
-from harness import ROOT, calls, h2, remote, rig, served, tap
+from harness import ROOT, calls, cluster, h2, remote, rig, served, tap
 from harness.handover import hand_over
 from harness.served import ctl
 from harness.tap import expect, expect_equal, test
@@ -53,7 +53,7 @@ def history_of(member, count):
 
 @test(limit=120, needs=("etcdctl",))
 def all_members_and_both_kinds_of_snapshot_have_the_same_authors(base):
-    with served.Running(served.members_of(base, 3)) as members:
+    with cluster.running(cluster.members_of(base, 3)) as members:
         one, two, three = members
         tap.wait_until(lambda: ctl(one, "put", "ready", "") and author_of(one, "ready"), 60, "format 3")
         ctl(one, "put", "/a", "1")
@@ -73,18 +73,18 @@ def all_members_and_both_kinds_of_snapshot_have_the_same_authors(base):
                                            *flags, os.path.join(base, name + ".db"))
             expect_equal(code, 0, "snapshot save: " + error)
     for name in ("etcd", "compact"):
-        new = served.members_of(os.path.join(base, name), 1)[0]
+        new = cluster.members_of(os.path.join(base, name), 1)[0]
         code, _, error = served.keelfs("snapshot", "restore", os.path.join(base, name + ".db"), "--data-dir", new.data,
-                                       "--name", "n1", "--initial-cluster", new.initial,
-                                       "--initial-cluster-token", "test", "--initial-advertise-peer-urls", new.own)
+                                       "--name", "n1", "--initial-cluster", new.initial_cluster,
+                                       "--initial-cluster-token", "test", "--initial-advertise-peer-urls", new.peer_url)
         expect_equal(code, 0, "snapshot restore: " + error)
-        with served.Running([new]):
+        with cluster.running([new]):
             expect_equal(history_of(new, 5), wanted, "authors restored from the %s form" % name)
 
 
 @test(limit=120, needs=("etcdctl",))
 def the_server_sets_the_user_and_names_an_expiry(base):
-    with served.Running(served.members_of(base, 1, ["--bcrypt-cost", "4"])) as (member,):
+    with cluster.running(cluster.members_of(base, 1, ["--bcrypt-cost", "4"])) as (member,):
         def put_with_short_lease():
             lease = ctl(member, "lease", "grant", "2").split()[1]
             return "OK" in ctl(member, "put", "--lease", lease, "/short", "1", check=False)
@@ -105,7 +105,7 @@ def the_server_sets_the_user_and_names_an_expiry(base):
 
 def with_mount(base, options=None):
     """A single member, and the root of its mount."""
-    member = served.members_of(base, 1)[0]
+    member = cluster.members_of(base, 1)[0]
     root = os.path.join(base, "m")
     os.mkdir(root)
     member.mounts = [root]
@@ -142,7 +142,7 @@ def the_transcript_of_the_manual_is_what_happens(base):
         steps = re.findall(r"^    \$ (.*)\n((?:    [^$].*\n)*)", f.read(), re.M)
     expect(len(steps) > 5, "the manual has no transcript")
     member, root = with_mount(base)
-    with served.Running([member]):
+    with cluster.running([member]):
         for command, output in steps:
             wanted = re.sub(r"(?m)^    ", "", output).replace("bob on", pwd.getpwuid(os.getuid()).pw_name + " on")
             expect_equal(masked(shell(command.replace("/cluster", root), base, member)), masked(wanted), command)
@@ -182,7 +182,7 @@ def check_changes(root, prefix):
 @test(limit=120, needs=("bash",))
 def a_mount_names_the_program_of_each_change(base):
     member, root = with_mount(base, "publish_idle=600s,publish_max=600s")
-    with served.Running([member]):
+    with cluster.running([member]):
         check_changes(root, "member=n1 ")
         with open(root + "/open", "wb", buffering=0) as f:
             f.write(b"buffered")
@@ -194,7 +194,7 @@ def a_mount_names_the_program_of_each_change(base):
 def a_write_under_a_lock_keeps_its_store_user(base):
     member, root = with_mount(base, "user=root")
     member.arguments += ["--bcrypt-cost", "4"]
-    with served.Running([member]):
+    with cluster.running([member]):
         for words in ("user add root:pw", "user grant-role root root", "auth enable"):
             ctl(member, *words.split())
         calls.put(root + "/f", b"1")
@@ -225,7 +225,7 @@ def locks_and_moves_reveal_nothing_of_files_that_a_user_may_not_read(base):
                           for event, author in zip(result.get("events", []), result.get("authors", []))]
         return [event for event in found if event["lock"]]
 
-    with served.Running([member]):
+    with cluster.running([member]):
         for words in ("user add root:pw", "user grant-role root root", "user add alice:pw", "role add app",
                       "role grant-permission --prefix app readwrite /app/", "user grant-role alice app", "auth enable"):
             ctl(member, *words.split())
@@ -267,7 +267,7 @@ def locks_and_moves_reveal_nothing_of_files_that_a_user_may_not_read(base):
 @test(limit=120, needs=("bash",))
 def a_delayed_rename_of_plain_keys_names_its_program(base):
     member, root = with_mount(base, "keys=plain")
-    with served.Running([member]):
+    with cluster.running([member]):
         calls.put(root + "/f", b"1")
         begin = calls.revision(root) + 1
         shell("mv f f~", root)
@@ -277,7 +277,7 @@ def a_delayed_rename_of_plain_keys_names_its_program(base):
 
 @test(limit=120, needs=("bash",))
 def a_remote_mount_reports_its_callers(base):
-    with served.Running(served.members_of(base, 1)) as (member,):
+    with cluster.running(cluster.members_of(base, 1)) as (member,):
         mount = remote.Remote(base, member.url)
         try:
             mount.start()
@@ -289,7 +289,7 @@ def a_remote_mount_reports_its_callers(base):
 
 @test(limit=60)
 def a_client_reports_nothing_that_the_server_sets(base):
-    with served.Running(served.members_of(base, 1)) as (member,):
+    with cluster.running(cluster.members_of(base, 1)) as (member,):
         link = h2.Connection(int(member.url.rsplit(":", 1)[1])).greet()
         for number, (report, shown) in enumerate((
                 (b"\5\3web".hex(), " reported: host=web"), (b"\2\4root\5\3web".hex(), ""), (b"\4\1a".hex(), ""),
@@ -321,7 +321,7 @@ def only_those_who_may_read_a_file_see_its_authors(base):
             with open("%s/.keelfs/log@1/%s" % (root, name), "rb") as log:
                 lines = [json.loads(log.readline()) for _ in range(2)]
             expect_equal([(line["type"], "author" in line) for line in lines], [("PUT", shown), ("DELETE", shown)])
-    with served.Running([member]):
+    with cluster.running([member]):
         shell("mkdir -m 777 tmp; umask 022; echo 1 >public; umask 077; echo 1 >private; echo 1 >closed\n"
               "rm public private; echo 2 >private; chmod 644 private", root)
         expect_equal(calls.join(calls.in_child(as_nobody)), 0, "another user's failures (see stderr)")
@@ -329,7 +329,7 @@ def only_those_who_may_read_a_file_see_its_authors(base):
 
 @test(limit=60, needs=("bash",))
 def the_log_starts_at_a_time_and_quotes_odd_keys(base):
-    with served.Running(served.members_of(base, 1)) as (member,):
+    with cluster.running(cluster.members_of(base, 1)) as (member,):
         shell("keelfs put /old 1; keelfs put $'/new\\n9 deleted /x' 2", base, member)
         everything = {"key": encoded("/"), "range_end": encoded("0")}
         with post(member.url, "kv/range", {**everything, "extended": True}) as response:
@@ -364,7 +364,7 @@ def the_person_who_logged_in_is_named(base):
     rig.need_root("acting for another login")
     unnamed = next(uid for uid in range(40000, 50000) if uid not in {user.pw_uid for user in pwd.getpwall()})
     member, root = with_mount(base)
-    with served.Running([member]):
+    with cluster.running([member]):
         far = remote.Remote(base, member.url, name="far")
         try:
             far.start()

@@ -17,7 +17,7 @@ import urllib.request
 
 from harness import calls, release, remote, rig, tap
 from harness.handover import hand_over
-from harness.quotas import DATA, MB, Served, facts, keelfs, restore, stored
+from harness.quotas import DATA, MB, with_quotas, facts, keelfs, restore, stored
 from harness.tap import expect, expect_equal, test
 
 
@@ -66,7 +66,7 @@ def renames_keep_to_the_quota(base):
             used = int(facts(m)["store_used_bytes"])
             expect(used < 16 * MB, "%d bytes are in use" % used)
 
-    with Served(base, [8 * MB]) as c:
+    with with_quotas(base, [8 * MB]) as c:
         m = c.members[0]
         os.mkdir(m.root + "/a")
         for n in range(400):
@@ -83,7 +83,7 @@ def renames_keep_to_the_quota(base):
 
 @test(limit=120)
 def a_burst_of_large_files_is_never_refused_but_live_data_is(base):
-    with Served(base, [8 * MB]) as c:
+    with with_quotas(base, [8 * MB]) as c:
         m = c.members[0]
         calls.put(m.root + "/first", b"1")
         expect_equal(facts(m)["history_budget"], "on", "the budget of a new cluster")
@@ -115,7 +115,7 @@ def copy(path, data):
 
 @test(limit=120)
 def a_file_that_can_never_fit_displaces_no_history(base):
-    with Served(base, [8 * MB], mount_options="publish_idle=1h,publish_max=1h") as c:
+    with with_quotas(base, [8 * MB], mount_options="publish_idle=1h,publish_max=1h") as c:
         m = c.members[0]
         rewrite(m, 4)
         expect_equal(copy(m.root + "/huge", DATA * 3), "ENOSPC", "a copy")
@@ -131,7 +131,7 @@ def a_file_that_can_never_fit_displaces_no_history(base):
 
 @test(limit=120)
 def idle_readers_resume_after_compactions_and_a_reload(base):
-    with Served(base, [8 * MB]) as c:
+    with with_quotas(base, [8 * MB]) as c:
         m = c.members[0]
         calls.put(m.root + "/idle", b"1")
         far = remote.Remote(base, m.url, "far", rig.PATIENT)
@@ -159,7 +159,7 @@ def idle_readers_resume_after_compactions_and_a_reload(base):
 
 @test(limit=180)
 def the_smallest_quota_decides_under_any_leader(base):
-    with Served(base, [8 * MB, 1000 * MB, 1000 * MB]) as c:
+    with with_quotas(base, [8 * MB, 1000 * MB, 1000 * MB]) as c:
         small, large, other = c.members
         for m in c.members:
             wait_for(m, "history_budget", "on")
@@ -176,7 +176,7 @@ def the_smallest_quota_decides_under_any_leader(base):
 
 @test(limit=120)
 def without_the_budget_everything_warns_and_the_flag_ends_the_alarm(base):
-    with Served(base, [8 * MB], ["--auto-compaction-retention", "72h"]) as c:
+    with with_quotas(base, [8 * MB], ["--auto-compaction-retention", "72h"]) as c:
         m = c.members[0]
         rewrite(m, 4)
         expect_equal((facts(m)["history_budget"], health(m)), ("off", "ok\n"), "at half of the quota")
@@ -203,7 +203,7 @@ def without_the_budget_everything_warns_and_the_flag_ends_the_alarm(base):
 
 @test(limit=120)
 def the_minimum_age_holds_and_survives_both_snapshot_formats(base):
-    with Served(base, [8 * MB]) as c:
+    with with_quotas(base, [8 * MB]) as c:
         m = c.members[0]
         for words in (["maybe"], ["on", "off"], ["--min-age=-1h"]):
             keelfs(m, "history-budget", *words, fails=True)
@@ -223,7 +223,7 @@ def the_minimum_age_holds_and_survives_both_snapshot_formats(base):
 
 @test(limit=900, soak="builds 0.2.0")
 def data_of_the_second_release_keeps_its_history_until_the_budget_is_turned_on(base):
-    c = Served(base, [8 * MB] * 3)
+    c = with_quotas(base, [8 * MB] * 3)
     previous = release.build("0.2.0")
     for m in c.members:
         m.binary = previous
@@ -276,7 +276,7 @@ def writes_resume_after_one_revision_has_deleted_a_full_store(base):
         keelfs(m, "compaction", "--physical", str(calls.revision(m.root)))
         tap.wait_until(lambda: health(m) == "ok\n", 20, "the end of the alarm")
 
-    with Served(base, [2 * MB]) as c:
+    with with_quotas(base, [2 * MB]) as c:
         m = c.members[0]
         flood_and_delete()
         stored(m)  # flushes the tombstones
@@ -297,7 +297,7 @@ def history_is_freed_however_many_small_revisions_precede_it(base):
         expect_equal(warning(m), "", "the warning")
         return stored(m) <= 5.6 * MB
 
-    with Served(base, [8 * MB]) as c:
+    with with_quotas(base, [8 * MB]) as c:
         m = c.members[0]
         for name, write in (("rows", lambda: put_key(m, 50000)),
                             ("chunks", lambda: calls.put(m.root + "/file", os.urandom(100000)))):
@@ -317,7 +317,7 @@ def history_is_freed_however_many_small_revisions_precede_it(base):
 
 @test(limit=120)
 def the_warning_names_what_fills_the_store(base):
-    with Served(base, [8 * MB]) as c:
+    with with_quotas(base, [8 * MB]) as c:
         m = c.members[0]
         keelfs(m, "history-budget", "--min-age", "1h")
         while stored(m) < 6.6 * MB:
@@ -359,7 +359,7 @@ def write_idle_history(m):
 
 @test(limit=120)
 def idle_watches_resume_after_a_restore_unless_it_marks_history_compacted(base):
-    with Served(base, [8 * MB]) as c:
+    with with_quotas(base, [8 * MB]) as c:
         m = c.members[0]
         start = write_idle_history(m)
         keelfs(m, "snapshot", "save", base + "/default.db")
@@ -395,7 +395,7 @@ def write_log_and_files(root, number, count, rotate_at):
 def logs_and_files_are_written_without_end(base):
     """64 bytes of quota for each write; the logs and their predecessors take a sixth of it."""
     quota = 64 * WRITES
-    with Served(base, [quota]) as c:
+    with with_quotas(base, [quota]) as c:
         m = c.members[0]
         os.mkdir(m.root + "/log")
         os.mkdir(m.root + "/etc")

@@ -8,7 +8,6 @@ import random
 import subprocess
 
 from harness import calls, cluster, remote, rig, tap
-from harness.ports import free_ports
 from harness.tap import expect, expect_equal, test
 
 
@@ -40,24 +39,19 @@ def write_secrets(root):
 
 @test(limit=400)
 def no_member_has_a_deleted_value_afterwards(base):
-    ports = free_ports(8)
-    urls = ["http://127.0.0.1:%d" % port for port in ports]
-    members = [cluster.Member(base, n, ports[:3] if n < 4 else ports[:4], mount_options="timeout=600s",
-                              arguments=rig.client_flags(urls[3 + n])) for n in range(1, 5)]
+    members = cluster.members_of(base, 4, mounts=["m"], mount_options="timeout=600s")
     newcomer = members.pop()
+    cluster.introduce(members)
 
     def run(*words, status=0):
-        done = remote.run("--endpoints", urls[4], "--dial-timeout=60s", *words)
+        done = remote.run("--endpoints", members[0].url, "--dial-timeout=60s", *words)
         expect_equal(done.returncode, status, "the exit status of %s: %s%s" % (words, done.stdout, done.stderr))
         return done.stdout + done.stderr
 
     with contextlib.ExitStack() as stack:
         for member in (*members, newcomer):
             stack.callback(member.close)
-        for member in members:
-            member.spawn()
-        for member in members:
-            member.wait_ready(60)
+        cluster.start_together(members, 60)
         root = members[0].root
         kept = write_secrets(root)
         members[2].stop()  # which also moves the secrets into its store's file
@@ -72,8 +66,8 @@ def no_member_has_a_deleted_value_afterwards(base):
             expect_equal(holders(member, "SECRET-"), [], member.name)
 
         # As in etcd, a cluster counts as unhealthy for five seconds after a member's restart.
-        tap.wait_until(lambda: remote.run("--endpoints", urls[4], "member", "add", "n4", "--learner", "--peer-urls",
-                                          urls[3]).returncode == 0, 30, "the new member's addition", pause=0.5)
+        tap.wait_until(lambda: remote.run("--endpoints", members[0].url, "member", "add", "n4", "--learner", "--peer-urls",
+                                          newcomer.peer_url).returncode == 0, 30, "the new member's addition", pause=0.5)
         newcomer.arguments += ["--initial-cluster-state", "existing"]
         newcomer.start(60)
         tap.wait_until(lambda: holders(newcomer, "KEPT"), 60, "the new member's data")

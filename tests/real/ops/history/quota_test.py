@@ -8,7 +8,7 @@ import json
 import os
 
 from harness import calls, remote, rig, tap
-from harness.quotas import DATA, Served, facts, keelfs, restore, stored
+from harness.quotas import DATA, with_quotas, facts, keelfs, restore, stored
 from harness.tap import expect, expect_equal, test
 
 KIB = 1024
@@ -54,7 +54,7 @@ def mounted(base, m, options, binary=None):
 
 @test(limit=60)
 def the_commands_set_list_and_remove_quotas(base):
-    with Served(base, [STORE]) as c:
+    with with_quotas(base, [STORE]) as c:
         m, = c.members
         keelfs(m, "put", "/teams/a/k", "0123456789")
         expect_equal(keelfs(m, "quota", "set", "/teams/a/", "40"), "/teams/a/: 20 of 40 bytes used (50 %)\n")
@@ -106,7 +106,7 @@ def exceed_and_shrink(m, inside, outside):
 
 @test(limit=180)
 def mounts_refuse_growth_beyond_a_quota_and_show_it(base):
-    with Served(base, [STORE] * 3) as c:
+    with with_quotas(base, [STORE] * 3) as c:
         _, (m, other) = c.followers()
         for name in "ab":
             os.mkdir(m.root + "/" + name)
@@ -124,7 +124,7 @@ def mounts_refuse_growth_beyond_a_quota_and_show_it(base):
 def a_hidden_process_gets_the_error_from_close(base):
     """In another container's pid namespace, keelfs commits a new file only after its close has returned."""
     rig.need_root("a pid namespace")
-    c = Served(base, [STORE])
+    c = with_quotas(base, [STORE])
     m, = c.members
     m.wrap = ["unshare", "--pid", "--fork", "--kill-child"]
     with c:
@@ -139,7 +139,7 @@ def a_hidden_process_gets_the_error_from_close(base):
 
 @test(limit=120)
 def quotas_and_shared_values_survive_a_restart_and_a_restore(base):
-    with Served(base, [STORE]) as c:
+    with with_quotas(base, [STORE]) as c:
         m, = c.members
         os.mkdir(m.root + "/a")
         calls.put(m.root + "/a/f", DATA[:1500])

@@ -13,7 +13,7 @@ import urllib.error
 import urllib.request
 from pathlib import Path
 
-from harness import ROOT, h2, joined, metrics, rig, served, tap
+from harness import ROOT, cluster, h2, joined, metrics, rig, tap
 from harness.h2 import bytes_field
 from harness.tap import expect, expect_equal, test
 
@@ -53,7 +53,7 @@ def await_records(path, **wanted):
 @contextlib.contextmanager
 def logging(base, *flags, log=None):
     log = log or base + "/access"
-    with served.Running(served.members_of(base, 1, ["--access-log", log, *flags])) as (member,):
+    with cluster.running(cluster.members_of(base, 1, ["--access-log", log, *flags])) as (member,):
         yield member, log
 
 

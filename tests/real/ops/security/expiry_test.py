@@ -14,6 +14,7 @@ import subprocess
 import urllib.request
 
 from harness import calls, remote, rig, tap
+from harness.member import Member
 from harness.ports import free_ports
 from harness.tap import expect, expect_equal, test
 
@@ -27,7 +28,7 @@ DAY, HOUR = datetime.timedelta(days=1), datetime.timedelta(hours=1)
 
 def member(base, ca_file, client, peer, peer_client):
     client_url, peer_url = ("https://127.0.0.1:%d" % port for port in free_ports(2))
-    node = rig.Node(base, mounts=("a",), arguments=[
+    node = Member(base, mounts=("a",), arguments=[
         "--name", "n", "--listen-client-urls", client_url, "--advertise-client-urls", client_url,
         "--listen-peer-urls", peer_url, "--initial-advertise-peer-urls", peer_url, "--initial-cluster", "n=" + peer_url,
         "--cert-file", client.cert_file, "--key-file", client.key_file, "--trusted-ca-file", ca_file,

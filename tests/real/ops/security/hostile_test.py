@@ -13,7 +13,7 @@ import time
 import urllib.request
 
 from harness import h2, rig, tap
-from harness.ports import free_ports
+from harness.member import Member
 from harness.tap import expect, note, test
 
 SECONDS = 1.0 if tap.SOAK else 0  # of each attack, at least
@@ -21,30 +21,27 @@ P99_MAX_MS = 250  # far above what it is; the machine may be busy
 GROWTH_MAX_MIB = 300
 
 
-class Server:
-    def __init__(self, base):
-        self.port = free_ports(1)[0]
-        self.node = rig.Node(base=base, mounts=(), arguments=[
-            "--listen-client-urls", "http://127.0.0.1:%d" % self.port,
-            "--advertise-client-urls", "http://127.0.0.1:%d" % self.port])
-        self.node.start()
+def started(base):
+    server = Member(base, mounts=()).serve_clients()
+    server.start()
+    return server
 
-    def memory_mib(self, name="VmRSS"):
-        with open("/proc/%d/status" % self.node.pid) as f:
-            for line in f:
-                if line.startswith(name + ":"):
-                    return int(line.split()[1]) / 1024
 
-    def growth_max_mib(self):
-        """Sanitizers keep freed memory."""
-        with open("/proc/%d/maps" % self.node.pid) as f:
-            return GROWTH_MAX_MIB * (tap.SLOW if "san.so" in f.read() else 1)
+def memory_mib(server, name="VmRSS"):
+    with open("/proc/%d/status" % server.pid) as f:
+        for line in f:
+            if line.startswith(name + ":"):
+                return int(line.split()[1]) / 1024
 
-    def files(self):
-        return len(os.listdir("/proc/%d/fd" % self.node.pid))
 
-    def close(self):
-        self.node.close()
+def growth_max_mib(server):
+    """Sanitizers keep freed memory."""
+    with open("/proc/%d/maps" % server.pid) as f:
+        return GROWTH_MAX_MIB * (tap.SLOW if "san.so" in f.read() else 1)
+
+
+def open_files(server):
+    return len(os.listdir("/proc/%d/fd" % server.pid))
 
 
 def quantile(values, q):
@@ -96,27 +93,27 @@ def normal_client(port, goes_on=lambda: False):
 
 def attacked(base, attack, steps):
     """One attack beside a normal client; afterwards all must be as before."""
-    server = Server(base)
+    server = started(base)
     try:
         note("seed %d" % tap.SEED)
         quiet = normal_client(server.port)
-        before_mib, before_files = server.memory_mib(), server.files()
+        before_mib, before_files = memory_mib(server), open_files(server)
         attacker, ended = in_background(attack, server.port, steps)
         late = tap.late()
         took = normal_client(server.port, lambda: not select.select([ended], [], [], 0)[0])
         late = tap.late() - late
-        most_mib = server.memory_mib("VmHWM")
+        most_mib = memory_mib(server, "VmHWM")
         _, status = os.waitpid(attacker, 0)
         expect(status == 0, "the attacker itself failed")
         p99 = quantile(took, 0.99)
         note("p99 %.1f ms (p50 %.2f ms) of %d calls beside it; %.1f ms before; memory %.0f -> %.0f MiB"
              % (p99, quantile(took, 0.5), len(took), quantile(quiet, 0.99), before_mib, most_mib))
         tap.expect_rate(p99 < P99_MAX_MS * tap.SLOW + 1000 * late, "a normal client's p99 is %.1f ms" % p99)
-        expect(most_mib - before_mib < server.growth_max_mib(), "memory grew from %.0f to %.0f MiB" % (before_mib, most_mib))
-        tap.wait_until(lambda: server.files() <= before_files, 10, "closing the attacker's connections")
+        expect(most_mib - before_mib < growth_max_mib(server), "memory grew from %.0f to %.0f MiB" % (before_mib, most_mib))
+        tap.wait_until(lambda: open_files(server) <= before_files, 10, "closing the attacker's connections")
         normal_client(server.port)
-        expect(server.node.process.poll() is None, "the server is gone")
-        expect(server.node.stop() == 0, "the server did not end well:\n" + server.node.output()[-1500:])
+        expect(server.process.poll() is None, "the server is gone")
+        expect(server.stop() == 0, "the server did not end well:\n" + server.output()[-1500:])
     finally:
         server.close()
 
@@ -296,7 +293,7 @@ for _attack, _steps, _title in (
 @test()
 def each_wrong_connection_is_told_why(base):
     """GOAWAY with a code, not silence."""
-    server = Server(base)
+    server = started(base)
     try:
         c = h2.Connection(server.port)
         c.send(h2.frame(h2.DATA, 0, 0, b"x"))
@@ -322,7 +319,7 @@ def expect_created(connection):
 @test()
 def who_hangs_up_a_watch_in_json_leaves_nothing(base):
     """It never writes, so nothing is sent that would show that it has gone."""
-    server = Server(base)
+    server = started(base)
     body = b'{"create_request":{"key":"YQ=="}}'
 
     def watchers():
@@ -343,17 +340,17 @@ def who_hangs_up_a_watch_in_json_leaves_nothing(base):
 @test()
 def what_came_with_a_watch_in_json_is_not_kept(base):
     """A watch may last for days; its request has been read long before."""
-    server = Server(base)
+    server = started(base)
     body = b'{"create_request":{"key":"YQ=="}}' + b" " * (3 << 20)
     watches = []
     try:
-        before = server.memory_mib()
+        before = memory_mib(server)
         for _ in range(60):
             s = socket.create_connection(("127.0.0.1", server.port))
             watches.append(s)
             s.sendall(b"POST /v3/watch HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
             expect_created(s)
-        growth = server.memory_mib() - before
+        growth = memory_mib(server) - before
         note("60 watches with 3 MiB each: %.0f MiB more" % growth)
         expect(growth < 60, "%.0f MiB are kept" % growth)
     finally:
@@ -365,11 +362,11 @@ def what_came_with_a_watch_in_json_is_not_kept(base):
 @test()
 def what_came_with_a_watch_in_grpc_is_not_kept(base):
     """Likewise, with many on one connection."""
-    server = Server(base)
+    server = started(base)
     # A key, and a field that nobody knows.
     request = h2.message(h2.bytes_field(1, h2.bytes_field(1, b"a")) + h2.bytes_field(15, bytes(900000)))
     try:
-        before = server.memory_mib()
+        before = memory_mib(server)
         c = h2.Connection(server.port).greet()
         for stream in range(1, 200, 2):
             c.send(h2.frame(h2.HEADERS, h2.END_HEADERS, stream, h2.fields(h2.WATCH)))
@@ -377,7 +374,7 @@ def what_came_with_a_watch_in_grpc_is_not_kept(base):
                 c.send(h2.frame(h2.DATA, 0, stream, request[at:at + 16384]))
             while c.read()[:3:2] != (h2.DATA, stream):
                 pass  # until it is there
-        growth = server.memory_mib() - before
+        growth = memory_mib(server) - before
         note("100 watches with 900 kB each: %.0f MiB more" % growth)
         expect(growth < 30, "%.0f MiB are kept" % growth)
         c.close()
@@ -388,7 +385,7 @@ def what_came_with_a_watch_in_grpc_is_not_kept(base):
 @test()
 def who_half_closes_still_gets_its_answer(base):
     """As `printf 'GET ...' | nc` does."""
-    server = Server(base)
+    server = started(base)
     try:
         for path in (b"/health", b"/version", b"/readyz", b"/nothing"):
             with socket.create_connection(("127.0.0.1", server.port)) as s:

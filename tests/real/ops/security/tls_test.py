@@ -16,23 +16,24 @@ import time
 import urllib.request
 
 from harness import calls, cluster, rig, tap, waits
+from harness.member import Member
 from harness.ports import free_ports
 from harness.tap import expect, expect_equal, test
-from harness.tls import ENVIRONMENT, Server, authority, certs, etcdctl
+from harness.tls import ENVIRONMENT, TlsMember, authority, certs, etcdctl
 
 
 @test(needs=("etcdctl",))
 def etcdctl_speaks_to_a_port_with_mutual_tls(base):
     ca = authority(base)
     alice = ca.pair("alice", hosts=(), usage=certs.CLIENT)
-    with Server(base, "--client-cert-auth", "--trusted-ca-file", ca.file,
-                pair=ca.pair("server", usage=certs.SERVER)) as s:
+    with TlsMember(base, "--client-cert-auth", "--trusted-ca-file", ca.file,
+                   pair=ca.pair("server", usage=certs.SERVER)) as s:
         expect_equal(etcdctl(s.url, ca, alice, "put", "a", "b"), "OK\n")
         expect_equal(etcdctl(s.url, ca, alice, "get", "a"), "a\nb\n")
         for path in ("health", "metrics"):
             with urllib.request.urlopen("http://127.0.0.1:%d/%s" % (s.metrics, path)) as answer:
                 expect_equal(answer.status, 200, path)
-        expect_equal(s.node.stop(), 0, "exit status")
+        expect_equal(s.stop(), 0, "exit status")
 
 
 @test(limit=60, needs=("etcdctl",))
@@ -41,8 +42,8 @@ def clients_that_are_refused_are_named_with_the_reason(base):
     revoked = ca.pair("revoked", hosts=())
     stranger = certs.Authority(os.path.join(ca.base, "other"), "other").pair("stranger", hosts=())
     list_file = ca.revoke(revoked)
-    with Server(base, "--trusted-ca-file", ca.file, "--client-crl-file", list_file,
-                "--client-cert-allowed-hostname", "a.example,b.example", pair=ca.pair("server")) as s:
+    with TlsMember(base, "--trusted-ca-file", ca.file, "--client-crl-file", list_file,
+                   "--client-cert-allowed-hostname", "a.example,b.example", pair=ca.pair("server")) as s:
         expect_equal(etcdctl(s.url, ca, ca.pair("good", hosts=("b.example",)), "put", "a", "b"), "OK\n")
         for pair, why in (
                 (ca.pair("old", hosts=(), valid=-certs.DAY), r"it expired on \d{4}-\d\d-\d\d \d\d:\d\d:\d\d UTC"),
@@ -61,7 +62,7 @@ def clients_that_are_refused_are_named_with_the_reason(base):
 @test(limit=60, needs=("etcdctl",))
 def clients_can_be_allowed_by_name(base):
     ca = authority(base)
-    with Server(base, "--trusted-ca-file", ca.file, "--client-cert-allowed-cn", "alice,bob", pair=ca.pair("server")) as s:
+    with TlsMember(base, "--trusted-ca-file", ca.file, "--client-cert-allowed-cn", "alice,bob", pair=ca.pair("server")) as s:
         expect_equal(etcdctl(s.url, ca, ca.pair("bob", hosts=()), "put", "a", "b"), "OK\n")
         s.refuses(ca, ca.pair("carol", hosts=()),
                   r"refused the client's certificate 'CN=carol'.*only certificates for alice,bob are allowed")
@@ -70,7 +71,7 @@ def clients_can_be_allowed_by_name(base):
 @test(limit=60, needs=("etcdctl",))
 def a_client_that_refuses_the_server_is_heard(base):
     ca = authority(base)
-    with Server(base, pair=ca.pair("far", hosts=("far.example",))) as s:
+    with TlsMember(base, pair=ca.pair("far", hosts=("far.example",))) as s:
         s.refuses(ca, None, "the remote side of the TLS connection refuses the certificate 'CN=far'")
 
 
@@ -106,7 +107,7 @@ def connections(port):
 def replaced_certificates_count_at_once_and_cut_nobody_off(base):
     ca = authority(base)
     server, alice = ca.pair("server"), ca.pair("alice", hosts=())
-    with Server(base, "--trusted-ca-file", ca.file, pair=server) as s:
+    with TlsMember(base, "--trusted-ca-file", ca.file, pair=server) as s:
         busy = Busy(s.url, ca, alice)
         try:
             waits.for_watcher("http://127.0.0.1:%d" % s.metrics)
@@ -134,7 +135,7 @@ def replaced_certificates_count_at_once_and_cut_nobody_off(base):
 def a_member_that_is_behind_greets_only_clients_that_still_wait(base):
     """The clients that leave close only their sending side, so that a greeting would still arrive."""
     def descriptors():
-        return len(os.listdir("/proc/%d/fd" % s.node.pid))
+        return len(os.listdir("/proc/%d/fd" % s.pid))
 
     def is_greeted(link):
         with link, contextlib.suppress(ConnectionResetError):
@@ -145,15 +146,15 @@ def a_member_that_is_behind_greets_only_clients_that_still_wait(base):
     with contextlib.suppress(ssl.SSLWantReadError):
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).wrap_bio(ssl.MemoryBIO(), out, server_hostname="n").do_handshake()
     hello = out.read()
-    with Server(base, pair=authority(base).pair("server")) as s:
+    with TlsMember(base, pair=authority(base).pair("server")) as s:
         links = [socket.create_connection(("127.0.0.1", s.port)) for _ in range(200)]
         tap.wait_until(lambda: descriptors() >= len(links), 20, "the connections")
-        os.kill(s.node.pid, signal.SIGSTOP)
+        os.kill(s.pid, signal.SIGSTOP)
         for link in links:
             link.send(hello)
         for link in links[::2]:
             link.shutdown(socket.SHUT_WR)
-        os.kill(s.node.pid, signal.SIGCONT)
+        os.kill(s.pid, signal.SIGCONT)
         expect_equal(sum(map(is_greeted, links[1::2])), 100, "greetings for the clients that wait")
         wasted = sum(map(is_greeted, links[::2]))
         expect(wasted < 50, "%d of the 100 clients that had left were greeted" % wasted)
@@ -163,12 +164,12 @@ def a_member_that_is_behind_greets_only_clients_that_still_wait(base):
 def certificates_on_a_stalled_filesystem_stop_no_connection(base):
     rig.need_fuse()
     os.mkdir(base + "/holder")
-    with contextlib.closing(rig.Node(base + "/holder", mounts=("m",))) as holder:
+    with contextlib.closing(Member(base + "/holder", mounts=("m",))) as holder:
         holder.start()
         ca, local = authority(holder.mounts[0]), authority(base)
         server = ca.pair("server")
         certs.write(local.file, calls.read(ca.file))
-        with Server(base, pair=server) as s:
+        with TlsMember(base, pair=server) as s:
             os.kill(holder.pid, signal.SIGSTOP)
             try:
                 for n in range(3):
@@ -179,14 +180,14 @@ def certificates_on_a_stalled_filesystem_stop_no_connection(base):
 
             def has_reloaded():
                 etcdctl(s.url, local, None, "get", "k")
-                return server.serial in s.node.output()
+                return server.serial in s.output()
             tap.wait_until(has_reloaded, 20, "the new certificate")
 
 
 @test(limit=60)
 def a_certificate_is_made_for_auto_tls(base):
-    with Server(base, "--auto-tls", "--self-signed-cert-validity", "3") as s:
-        made = os.path.join(s.node.data, "fixtures/client/cert.pem")
+    with TlsMember(base, "--auto-tls", "--self-signed-cert-validity", "3") as s:
+        made = os.path.join(s.data, "fixtures/client/cert.pem")
         expect_equal(os.stat(made.replace("cert", "key")).st_mode & 0o777, 0o600, "mode of the key")
 
         def version():
@@ -194,8 +195,8 @@ def a_certificate_is_made_for_auto_tls(base):
             expect_equal((done.returncode, done.stderr), (0, ""), "curl")
             return json.loads(done.stdout)["etcdserver"]
         expect(version().startswith("3."), "a version")
-        s.node.stop()
-        s.node.start()
+        s.stop()
+        s.start()
         version()  # with the same one
 
 
@@ -209,7 +210,7 @@ def the_static_pod_of_kubeadm_starts_as_it_is(base):
     for own in (["--experimental-initial-corrupt-check=true", "--experimental-watch-progress-notify-interval=5s"],
                 ["--feature-gates=InitialCorruptCheck=true", "--watch-progress-notify-interval=5s"]):
         clients, peers, metrics = free_ports(3)
-        node = rig.Node(os.path.join(base, own[0][2:14]), mounts=(), arguments=[
+        node = Member(os.path.join(base, own[0][2:14]), mounts=(), arguments=[
             "--advertise-client-urls=https://127.0.0.1:%d" % clients,
             "--cert-file=" + server.cert_file,
             "--client-cert-auth=true",
@@ -248,7 +249,7 @@ def our_own_commands_show_certificates(base):
         return subprocess.run([rig.keelfs(), *words, "--endpoints", "127.0.0.1:%d" % s.port, "--cacert", ca.file,
                                "--cert", pair.cert_file, "--key", pair.key_file], capture_output=True, text=True,
                               **more)
-    with Server(base, "--client-cert-auth", "--trusted-ca-file", ca.file, pair=ca.pair("server")) as s:
+    with TlsMember(base, "--client-cert-auth", "--trusted-ca-file", ca.file, pair=ca.pair("server")) as s:
         done = run(alice, "snapshot", "save", os.path.join(base, "saved"))
         expect_equal((done.returncode, done.stderr), (0, ""), "snapshot save")
 
@@ -264,7 +265,7 @@ def our_own_commands_show_certificates(base):
 
 
 class Etcd:
-    """Stock etcd with the flags of a Server."""
+    """Stock etcd with the flags of a TlsMember."""
 
     def __init__(self, base, server):
         self.log = os.path.join(base, "etcd.log")
@@ -272,7 +273,7 @@ class Etcd:
         with open(self.log, "wb") as log:
             self.process = subprocess.Popen(
                 ["etcd", "--data-dir", os.path.join(base, "etcd"), "--listen-peer-urls", peer,
-                 "--initial-advertise-peer-urls", peer, "--initial-cluster", "default=" + peer, *server.node.arguments],
+                 "--initial-advertise-peer-urls", peer, "--initial-cluster", "default=" + peer, *server.arguments],
                 stdout=log, stderr=log, preexec_fn=rig.die_with_parent)
 
     def __enter__(self):
@@ -306,10 +307,10 @@ def who_is_let_in_is_whom_etcd_lets_in(base):
                   ["--trusted-ca-file", ca.file, "--client-cert-auth", "--client-crl-file", revoked],
                   ["--trusted-ca-file", ca.file, "--cipher-suites",
                    "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384,TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256"]):
-        s = Server(rig.directory(base), *flags, pair=server)
+        s = TlsMember(rig.directory(base), *flags, pair=server)
         with s:
             ours = let_in(s.url)
-        with Etcd(s.node.base, s):
+        with Etcd(s.base, s):
             expect_equal(ours, let_in(s.url), "who is let in with %s" % flags)
 
 
@@ -322,12 +323,10 @@ class Trio(cluster.Cluster):
         super().__init__(base, options=cluster.patient())
         self.ca = ca
         self.pairs = pairs or [ca.pair("m%d" % n) for n in (1, 2, 3)]
-        self.clients = free_ports(3)
         self.more = arguments
-        for m, pair, port in zip(self.members, self.pairs, self.clients):
+        for m, pair in zip(self.members, self.pairs):
             m.arguments = [word.replace("http://", "https://") if secure else word for word in m.arguments]
-            m.arguments += ["--listen-client-urls", "http://127.0.0.1:%d" % port,
-                            "--advertise-client-urls", "http://127.0.0.1:%d" % port]
+            m.serve_clients()
             if secure:
                 m.arguments += self.flags(pair)
 
@@ -336,7 +335,7 @@ class Trio(cluster.Cluster):
                 "--peer-trusted-ca-file", self.ca.file, "--peer-client-cert-auth", *self.more]
 
     def endpoints(self):
-        return ",".join("127.0.0.1:%d" % port for port in self.clients)
+        return ",".join(m.endpoint for m in self.members)
 
 
 def says(member, pattern, limit=10):
@@ -376,8 +375,8 @@ def members_compare_themselves_behind_tls(base):
     """All ports have TLS, as with kubeadm."""
     ca = authority(base)
     with Trio(base, ca, "--feature-gates", "InitialCorruptCheck=true") as trio:
-        for m, pair, port in zip(trio.members, trio.pairs, trio.clients):
-            url = "https://127.0.0.1:%d" % port
+        for m, pair in zip(trio.members, trio.pairs):
+            url = "https://" + m.endpoint
             m.arguments += ["--listen-client-urls", url, "--advertise-client-urls", url, "--cert-file", pair.cert_file,
                             "--key-file", pair.key_file, "--trusted-ca-file", ca.file, "--client-cert-auth"]
             m.stop()
@@ -481,10 +480,10 @@ def a_cluster_goes_to_https_member_by_member(base):
             m.start()
             expect("despite --peer-cert-file" in m.output(), "a warning: %s" % m.output())
         for m in trio.members:
-            url = m.arguments[m.arguments.index("--listen-peer-urls") + 1]
+            url = m.flag("--listen-peer-urls")
             number = calls.attribute(m.root, "member_id")
             plain(trio.endpoints(), "member", "update", number, "--peer-urls", url.replace("http:", "https:"))
-            m.arguments[m.arguments.index("--listen-peer-urls") + 1] = url.replace("http:", "https:")
+            m.set_flag("--listen-peer-urls", url.replace("http:", "https:"))
             m.stop()
             m.start()
             tap.wait_until(lambda: calls.attribute(m.root, "leader") != "0", 10, "a leader")

@@ -3,6 +3,8 @@
 """A cluster's users and roles take effect on every member at once, survive restarts, and are checked without delaying
 other requests. The tests use the JSON API, which needs no library."""
 
+from __future__ import annotations
+
 import base64
 import concurrent.futures
 import contextlib
@@ -18,7 +20,7 @@ import urllib.error
 import urllib.request
 from typing import Any
 
-from harness import calls, cluster, group, remote, rig, tap, tls
+from harness import calls, cluster, remote, rig, tap, tls
 from harness.ports import free_ports
 from harness.tap import expect, expect_equal, test
 
@@ -26,16 +28,13 @@ KEY = base64.b64encode(b"/app/k").decode()
 CHEAP = ("--bcrypt-cost", "4")
 
 
-class Trio(cluster.Cluster):
-    def __init__(self, base: str, size: int = 3, arguments: tuple[str, ...] = CHEAP) -> None:
-        super().__init__(base, size, cluster.patient(), ["--listen-client-urls", "http://127.0.0.1:0",
-                                                       "--advertise-client-urls", "http://127.0.0.1:1", *arguments])
+def serving(base: str, size: int = 3, arguments: tuple[str, ...] = CHEAP) -> cluster.Cluster:
+    return cluster.Cluster(base, size, cluster.patient(), arguments).serve_clients()
 
 
 def ask(node: Any, path: str, body: dict[str, Any], token: str = "") -> dict[str, Any]:
     """Returns the response, or an error's code and message."""
-    port = getattr(node, "client", 0) or re.findall(r"listening at http://127\.0\.0\.1:(\d+)", node.output())[-1]
-    request = urllib.request.Request("http://127.0.0.1:%s/v3/%s" % (port, path), json.dumps(body).encode(),
+    request = urllib.request.Request("%s/v3/%s" % (node.url, path), json.dumps(body).encode(),
                                      {"Authorization": token} if token else {})
     try:
         with urllib.request.urlopen(request) as answer:
@@ -71,7 +70,7 @@ def enable(node: Any) -> str:
 def a_login_and_a_role_count_on_every_node(base: str) -> None:
     """Danger: a client with several endpoints is refused by members that did not log it in, or accepted by members
     that have not applied a change."""
-    with Trio(base) as c:
+    with serving(base) as c:
         root = enable(c.members[0])
         for turn in range(20):
             token = login(c.members[turn % 3], "web")
@@ -89,7 +88,7 @@ def a_login_and_a_role_count_on_every_node(base: str) -> None:
 @test(limit=90)
 def users_outlive_crashes(base: str) -> None:
     """Danger: a restart opens the store to everybody."""
-    with Trio(base) as c:
+    with serving(base) as c:
         enable(c.members[0])
         for member in c.members:
             member.kill()
@@ -104,7 +103,7 @@ def users_outlive_crashes(base: str) -> None:
 @test(limit=90)
 def mounts_go_on_while_authentication_begins_and_ends(base: str) -> None:
     """Danger: a write that is in flight when authentication changes is lost or applied twice."""
-    with Trio(base) as c:
+    with serving(base) as c:
         root = enable(c.members[0])
         over, errors, counts = threading.Event(), [], [0, 0, 0]
 
@@ -139,7 +138,7 @@ def mounts_go_on_while_authentication_begins_and_ends(base: str) -> None:
 @test(limit=120, soak="compares latencies")
 def passwords_are_checked_beside_everything_else(base: str) -> None:
     """Danger: a client that guesses passwords blocks the service."""
-    with Trio(base, 1, ("--bcrypt-cost", "13")) as c:
+    with serving(base, 1, ("--bcrypt-cost", "13")) as c:
         node = c.members[0]
         enable(node)
         token, took, over = login(node, "web"), [], threading.Event()
@@ -175,7 +174,7 @@ def signed_tokens_are_good_on_every_node(base: str) -> None:
     key = os.path.join(base, "key")
     subprocess.run(["openssl", "ecparam", "-genkey", "-name", "prime256v1", "-noout", "-out", key], check=True)
     tokens = "jwt,sign-method=ES256,priv-key=%s,ttl=%ds" % (key, 60 * tap.SLOW)
-    with Trio(base, 3, (*CHEAP, "--auth-token", tokens)) as c:
+    with serving(base, 3, (*CHEAP, "--auth-token", tokens)) as c:
         root = enable(c.members[0])
         token = login(c.members[0], "web")
         head, claims, _ = (base64.urlsafe_b64decode(part + "=" * (-len(part) % 4)) for part in token.split("."))
@@ -197,7 +196,7 @@ def a_certificate_s_name_is_its_user(base: str) -> None:
     """Danger: any certificate grants root, or a user with the right certificate still needs a password."""
     ca = tls.authority(base)
     web, eve = (ca.pair(name, hosts=(), usage=tls.certs.CLIENT) for name in ("web", "eve"))
-    with tls.Server(base, "--client-cert-auth", "--trusted-ca-file", ca.file, *CHEAP,
+    with tls.TlsMember(base, "--client-cert-auth", "--trusted-ca-file", ca.file, *CHEAP,
                          pair=ca.pair("server", usage=tls.certs.SERVER)) as s:
         def typed(pair: Any, *words: str, status: int = 0) -> str:
             return tls.etcdctl(s.url, ca, pair, *words, status=status).strip().splitlines()[-1]
@@ -238,7 +237,7 @@ def a_new_password_or_a_deleted_user_ends_tokens_for_every_method(base: str) -> 
     calls.put(base + "/secret", b"s" * 32)
     for kind in ("simple", "jwt,sign-method=HS256,priv-key=%s/secret" % base):
         os.mkdir("%s/%s" % (base, kind[:3]))
-        with Trio("%s/%s" % (base, kind[:3]), 1, (*CHEAP, "--auth-token", kind)) as c:
+        with serving("%s/%s" % (base, kind[:3]), 1, (*CHEAP, "--auth-token", kind)) as c:
             node = c.members[0]
             old = enable(node)
             must(node, "auth/user/grant", {"user": "web", "role": "root"}, old)
@@ -262,7 +261,7 @@ def a_new_password_or_a_deleted_user_ends_tokens_for_every_method(base: str) -> 
 
 @test(limit=90)
 def a_member_that_lags_changes_no_user_for_a_revoked_token(base: str) -> None:
-    with Trio(base) as c:
+    with serving(base) as c:
         old = enable(c.members[0])
         leader = c.leader()
         late = next(member for member in c.members if member is not leader)
@@ -286,7 +285,7 @@ def a_member_that_lags_changes_no_user_for_a_revoked_token(base: str) -> None:
 def a_member_without_a_quorum_trusts_no_token_for_administration(base: str) -> None:
     """It was down when the password changed, so by its own state the JWT is valid."""
     calls.put(base + "/secret", b"0123456789abcdef" * 4)
-    with Trio(base, 3, (*CHEAP, "--auth-token", "jwt,sign-method=HS256,priv-key=%s/secret" % base)) as c:
+    with serving(base, 3, (*CHEAP, "--auth-token", "jwt,sign-method=HS256,priv-key=%s/secret" % base)) as c:
         leader, (late, other) = c.followers()
         old = enable(leader)
         must(late, "auth/user/list", {}, old)
@@ -294,8 +293,6 @@ def a_member_without_a_quorum_trusts_no_token_for_administration(base: str) -> N
         must(leader, "auth/user/changepw", {"name": "root", "password": "new"}, old)
         leader.kill()
         other.kill()
-        late.client = free_ports(1)[0]  # a member that is not ready does not print its port
-        late.arguments += ["--listen-client-urls", "http://127.0.0.1:%d" % late.client]
         late.spawn()
         tap.wait_until(lambda: "waiting for a leader" in late.output(), 30, "the client port")
         local = {"maintenance/status": {}, "cluster/member/list": {}, "kv/range": {"key": KEY, "serializable": True}}
@@ -314,7 +311,7 @@ def a_member_without_a_quorum_trusts_no_token_for_administration(base: str) -> N
 
 @test(limit=90)
 def a_member_that_catches_up_sends_no_events_from_after_a_revocation(base: str) -> None:
-    with Trio(base) as c:
+    with serving(base) as c:
         leader, (late, _) = c.followers()
         root = enable(leader)
         stream = watch(late, login(late, "web"))
@@ -331,7 +328,7 @@ def a_member_that_catches_up_sends_no_events_from_after_a_revocation(base: str) 
 def a_root_certificate_saves_a_snapshot_without_a_quorum(base: str) -> None:
     ca = tls.authority(base)
     root, web = (ca.pair(name, hosts=(), usage=tls.certs.CLIENT) for name in ("root", "web"))
-    with tls.Server(base, "--client-cert-auth", "--trusted-ca-file", ca.file, *CHEAP,
+    with tls.TlsMember(base, "--client-cert-auth", "--trusted-ca-file", ca.file, *CHEAP,
                          pair=ca.pair("server", usage=tls.certs.SERVER)) as s:
         for words in ("user add root:pw", "role add root", "user grant-role root root", "user add web:pw", "auth enable",
                       "member add absent --peer-urls=http://127.0.0.1:%d -w json" % free_ports(1)[0]):
@@ -344,11 +341,11 @@ def a_root_certificate_saves_a_snapshot_without_a_quorum(base: str) -> None:
 @test(limit=60)
 def the_member_list_needs_a_user_and_members_and_tools_still_get_it(base: str) -> None:
     """As in etcd 3.6, any user will do."""
-    with group.Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         first = g.first(arguments=CHEAP)
         root = enable(first)
         expect_equal(ask(first, "cluster/member/list", {}).get("message"), "etcdserver: user name is empty")
-        second = group.Member(base, "n2", "existing", g.now)
+        second = cluster.newcomer(base, "n2", "existing", g.members)
         g.all.append(second)
         must(first, "cluster/member/add", {"peerURLs": [second.peer_url], "isLearner": True}, root)
         second.start(30)
@@ -356,9 +353,9 @@ def the_member_list_needs_a_user_and_members_and_tools_still_get_it(base: str) -
             listed = must(first, "cluster/member/list", {"linearizable": linearizable}, login(first, "web"))
             expect_equal({member["name"] for member in listed["members"]}, {"n1", "n2"})
         top = subprocess.run([rig.keelfs(), "top", "--prefixes=0", "--user", "web:secret", "--endpoints",
-                              first.client_url], capture_output=True, text=True)
+                              first.url], capture_output=True, text=True)
         expect("n2" in top.stdout, top.stdout + top.stderr)
-        mount = remote.Remote(base, "127.0.0.1:%d" % first.client, "remote", "", ["--user", "root:secret"])
+        mount = remote.Remote(base, "127.0.0.1:%d" % first.port, "remote", "", ["--user", "root:secret"])
         with contextlib.closing(mount):
             mount.start()
             for place in (first.root, mount.mounts[0]):
@@ -371,7 +368,7 @@ def opens(node: Any, name: str, password: str) -> bool:
 
 @test(limit=60)
 def a_password_is_not_cut_at_a_nul_byte(base: str) -> None:
-    with Trio(base, 1) as c:
+    with serving(base, 1) as c:
         node = c.members[0]
         root = enable(node)
         passwords = ("secret", "secret\0", "secret\0one", "secret\0two", "secret\0secret", "\0x")
@@ -391,7 +388,7 @@ def a_password_is_not_cut_at_a_nul_byte(base: str) -> None:
 def a_password_can_be_set_by_its_hash(base: str) -> None:
     """The hash is that of "U*U" by crypt(3); etcd takes it in base64."""
     known = b"$2a$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyOeW"
-    with Trio(base, 1) as c:
+    with serving(base, 1) as c:
         node = c.members[0]
         root = enable(node)
         web = login(node, "web")
@@ -415,7 +412,7 @@ def a_password_can_be_set_by_its_hash(base: str) -> None:
 
 @test(limit=60)
 def setting_the_same_password_ends_no_token(base: str) -> None:
-    with Trio(base, 1) as c:
+    with serving(base, 1) as c:
         node = c.members[0]
         root = enable(node)
         known = base64.b64encode(b"$2a$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyOeW").decode()
@@ -432,7 +429,7 @@ def setting_the_same_password_ends_no_token(base: str) -> None:
 
 @test(limit=60)
 def a_remote_mount_logs_in_again_when_its_watch_is_revoked(base: str) -> None:
-    with Trio(base, 1) as c:
+    with serving(base, 1) as c:
         node = c.members[0]
         root = enable(node)
         endpoint = re.findall(r"listening at http://(127\.0\.0\.1:\d+)", node.output())[-1]

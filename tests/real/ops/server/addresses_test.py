@@ -10,8 +10,9 @@ import os
 import socket
 import subprocess
 
-from harness import calls, certs, remote, rig, tap
+from harness import calls, certs, cluster, remote, rig, tap
 from harness.handover import hand_over
+from harness.member import standalone
 from harness.ports import free_ports, own_network
 from harness.tap import expect, expect_equal, test
 
@@ -19,35 +20,18 @@ KINDS = ("etcd", "keelfs")
 FLAGS = "--cacert, --cert and --key"
 
 
-class Member(remote.Server):
-    """It runs in `base`, where relative socket paths are."""
-
-    def __init__(self, base, name, kind="keelfs", arguments=()):
-        os.makedirs(os.path.join(base, kind, name))
-        super().__init__(os.path.join(base, kind, name), kind, ["--name", name, *arguments])
-        self.directory = os.path.join(base, kind)
-
-    def command(self):
-        return ["env", "-C", self.directory, *super().command()]
-
-
-@contextlib.contextmanager
-def running(*members):
-    try:
-        for member in members:
-            member.spawn()
-        for member in members:
-            member.wait_ready(30)
-        yield
-    finally:
-        for member in members:
-            member.close()
+def member_of(base, name, kind="keelfs", arguments=()):
+    """It runs in base/kind, where relative socket paths are."""
+    member = standalone(os.path.join(base, kind, name), kind, ["--name", name, *arguments],
+                        wrap=["env", "-C", os.path.join(base, kind)])
+    os.makedirs(member.base)
+    return member
 
 
 def cluster_of(base, kind, peers, arguments=lambda _: (), listen=None):
     initial = ",".join("n%d=%s" % pair for pair in enumerate(peers))
-    return [Member(base, "n%d" % n, kind, ["--listen-peer-urls", (listen or peers)[n], "--initial-cluster", initial,
-                                           "--initial-advertise-peer-urls", url, *arguments(n)])
+    return [member_of(base, "n%d" % n, kind, ["--listen-peer-urls", (listen or peers)[n], "--initial-cluster", initial,
+                                              "--initial-advertise-peer-urls", url, *arguments(n)])
             for n, url in enumerate(peers)]
 
 
@@ -81,21 +65,21 @@ def a_wildcard_listens_on_both_families(base):
                              lambda n: ["--listen-client-urls", "http://%s:%d" % (hosts[n], ports[2 + n]),
                                         "--listen-metrics-urls", "http://%s:%d" % (hosts[n], ports[4 + n])],
                              ["http://%s:%d" % pair for pair in zip(hosts, ports)])
-        with running(*members):
+        with cluster.running(members):
             expect_equal([families(port) for port in ports], [["127.0.0.1", "::1"]] * 6, kind)
 
 
 @test(limit=60, needs=["etcdctl"])
 def an_endpoint_without_a_host_is_this_machine(base):
-    member = Member(base, "s1")
+    member = member_of(base, "s1")
     endpoint = ":%d" % member.port
-    with running(member):
+    with cluster.running([member]):
         stock = subprocess.run(["etcdctl", "--endpoints", endpoint, "put", "/a", "1"], capture_output=True, text=True)
         expect_equal(stock.stdout, "OK\n", "etcdctl")
         for form in (endpoint, "http://" + endpoint):
             expect_equal(remote.run("--endpoints", form, "put", "/a", "2").stdout, stock.stdout, form)
         mount = remote.Remote(base, endpoint)
-        with running(mount):
+        with cluster.running([mount]):
             expect_equal(calls.read(mount.root + "/a"), b"2")
 
 
@@ -104,9 +88,9 @@ def peers_use_unix_sockets(base):
     for kind in KINDS:
         peers = ["unix://localhost:1", "unix://localhost:2"]
         first, second = cluster_of(base, kind, peers)
-        with running(first, second):
+        with cluster.running([first, second]):
             expect_equal(ask(first, "put", "a", "b") + ask(second, "get", "a"), "OK\na\nb\n", kind)
-            expect_equal(sorted(name for name in os.listdir(first.directory) if ":" in name),
+            expect_equal(sorted(name for name in os.listdir(os.path.dirname(first.base)) if ":" in name),
                          ["localhost:1", "localhost:2"], "the sockets of " + kind)
             listed = json.loads(ask(first, "member", "list", "-w", "json"))["members"]
             expect_equal(sorted(member["peerURLs"][0] for member in listed), peers, kind)
@@ -123,14 +107,14 @@ def a_member_joins_and_reloads_over_unix_sockets_with_tls(base):
            "--peer-trusted-ca-file", authority.file, "--peer-client-cert-auth"]
     one, two = "unixs://%s/one:1" % base, "unixs://%s/two" % base
     first, = cluster_of(base, "keelfs", [one], lambda _: tls)
-    second = Member(base, "n1", arguments=[
+    second = member_of(base, "n1", arguments=[
         "--listen-peer-urls", two, "--initial-advertise-peer-urls", two, "--initial-cluster-state", "existing",
         "--initial-cluster", "n0=%s,n1=%s" % (one, two), *tls])
     second.mounts = [os.path.join(base, "mount")]
     os.mkdir(second.mounts[0])
-    with running(first):
+    with cluster.running([first]):
         expect("added" in ask(first, "member", "add", "n1", "--peer-urls", two), "member add")
-        with running(second):
+        with cluster.running([second]):
             hand_over(second)
             expect_equal(ask(second, "put", "a", "b") + ask(first, "get", "a"), "OK\na\nb\n")
 
@@ -160,7 +144,7 @@ def missing_tls_flags_are_named_and_no_member_is_called_down(base):
 
     members = cluster_of(base, "keelfs", ["http://127.0.0.1:%d" % port for port in ports[:2]], arguments)
     trusting = ["--cacert", authority.file]
-    with running(*members):
+    with cluster.running(members):
         for flags in ([], trusting):
             wait_for_top(flags, "n1 cannot be checked", FLAGS, " unknown ")
             for command in (["endpoint", "health"], ["endpoint", "status"]):

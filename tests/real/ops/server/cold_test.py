@@ -12,6 +12,7 @@ import time
 import urllib.request
 
 from harness import calls, rig, tap
+from harness.member import Member
 from harness.tap import expect, test
 
 KEYS = 12000
@@ -35,7 +36,7 @@ class Cold:
 
     def __init__(self, base):
         rig.need_fuse()
-        self.node = rig.Node(base=base, mounts=("a",)).serve_clients()
+        self.node = Member(base=base, mounts=("a",)).serve_clients()
         self.root = self.node.mounts[0]
 
     def __enter__(self):

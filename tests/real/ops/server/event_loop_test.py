@@ -17,7 +17,7 @@ import subprocess
 import urllib.error
 import urllib.request
 
-from harness import calls, remote, rig, served, tap
+from harness import calls, cluster, remote, rig, served, tap
 from harness.ports import free_ports
 from harness.tap import expect, expect_equal, test
 
@@ -153,20 +153,20 @@ def no_event_loop_makes_a_call_that_can_block(base):
     ca = certs.Authority(base + "/certs")
     pair, usermap = ca.pair("server"), base + "/usermap"
     certs.write(usermap, b"root root\n")
-    members = served.members_of(base, 3, ["--log-level=debug", "--backup-interval=3s",
-                                          "--mount-options=timeout=60s,usermap=" + usermap])
+    members = cluster.members_of(base, 3, ["--log-level=debug", "--backup-interval=3s",
+                                           "--mount-options=timeout=60s,usermap=" + usermap])
     secure = "https://127.0.0.1:%d" % free_ports(1)[0]
-    members[0].arguments[members[0].arguments.index("--listen-client-urls") + 1] += "," + secure
+    members[0].set_flag("--listen-client-urls", members[0].flag("--listen-client-urls") + "," + secure)
     members[0].arguments += ["--cert-file", pair.cert_file, "--key-file", pair.key_file]
+    third = members[2].peer_url
     for m in members:
-        m.mounts = [m.base + "/m"]
-        os.mkdir(m.mounts[0])
-        m.arguments = [word.replace(m.urls[2], m.urls[2].replace("127.0.0.1", "localhost")) for word in m.arguments]
+        m.add_mount("m")
+        m.arguments = [word.replace(third, third.replace("127.0.0.1", "localhost")) for word in m.arguments]
         m.arguments += ["--backup-dir", m.base + "/backups"]
     mount = remote.Remote(base, secure.replace("127.0.0.1", "localhost"), arguments=["--cacert", ca.file],
                           mount_options="timeout=60s,cache_dir=%s/cache" % base)
     found = collections.Counter()
-    with served.Running(members), contextlib.closing(mount), contextlib.ExitStack() as traces:
+    with cluster.running(members), contextlib.closing(mount), contextlib.ExitStack() as traces:
         mount.start()
         for process in (members[0], members[1], mount):
             traces.enter_context(traced(process, found))
@@ -191,13 +191,13 @@ def no_event_loop_makes_a_call_that_can_block(base):
 @test(limit=120, needs=("strace",))
 def the_loop_opens_no_file_to_replace_the_store(base):
     """An on-access scanner may hold up an open while it waits for the mount, which the loop serves."""
-    members = served.members_of(base, 3, ["--snapshot-catchup-entries=1"])
+    members = cluster.members_of(base, 3, ["--snapshot-catchup-entries=1"])
     found = collections.Counter()
 
     def ctl(m, *words):
         code, _, err = served.keelfs("--endpoints", m.url, "--command-timeout=60s", *words)
         return code == 0 or print("#", err.strip())
-    with served.Running(members):
+    with cluster.running(members):
         lagging = members[2]
         lagging.stop()
         for n in range(3):

@@ -7,7 +7,7 @@ import os
 import pathlib
 import re
 
-from harness import calls, rig, served, tap
+from harness import calls, cluster, rig, tap
 from harness.tap import expect, test
 
 
@@ -17,9 +17,9 @@ def member_with_longer(path, lines, base):
     rig.need_root("a mount namespace")
     pathlib.Path(base, "longer").write_text("".join(lines) + pathlib.Path(path).read_text())
     os.mkdir(base + "/m")
-    member = served.members_of(base, 1, ["--mount", base + "/m"])[0]
+    member = cluster.members_of(base, 1, ["--mount", base + "/m"])[0]
     member.wrap = ["unshare", "--mount", "sh", "-ec", 'mount --bind "$0" %s; exec "$@"' % path, base + "/longer"]
-    with served.Running([member]):
+    with cluster.running([member]):
         yield member, "/proc/%d/root%s/m" % (member.pid, base)
 
 

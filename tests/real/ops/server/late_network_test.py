@@ -8,7 +8,8 @@ import shutil
 import socket
 import subprocess
 
-from harness import calls, remote, rig, tap
+from harness import calls, cluster, remote, rig, tap
+from harness.member import Member, standalone
 from harness.ports import free_ports, own_network
 from harness.tap import expect, expect_equal, test
 
@@ -56,9 +57,9 @@ def members(base, hosts):
     ports = [free_ports(3) for _ in hosts]
     urls = [["http://%s:%d" % ("[%s]" % host if ":" in host else host, port) for port in own]
             for host, own in zip(hosts, ports)]
-    cluster = ",".join("n%d=%s" % (n, own[0]) for n, own in enumerate(urls))
-    nodes = [rig.Node(os.path.join(base, "n%d" % n), ("m",), mount_options="consistency=available," + rig.PATIENT, arguments=[
-        "--name", "n%d" % n, "--initial-cluster", cluster, "--listen-peer-urls", peer,
+    initial = ",".join("n%d=%s" % (n, own[0]) for n, own in enumerate(urls))
+    nodes = [Member(os.path.join(base, "n%d" % n), ("m",), mount_options="consistency=available," + rig.PATIENT, arguments=[
+        "--name", "n%d" % n, "--initial-cluster", initial, "--listen-peer-urls", peer,
         "--initial-advertise-peer-urls", peer, *rig.client_flags(client),
         "--listen-metrics-urls", metrics]) for n, (peer, client, metrics) in enumerate(urls)]
     tap.AT_END.insert(0, lambda: [node.close() for node in nodes])
@@ -72,10 +73,7 @@ def members_mount_without_their_addresses_and_listen_when_they_come(base):
     for address in addresses:
         ip("add", address)
     nodes, ports = members(base, addresses)
-    for node in nodes:
-        node.spawn()
-    for node in nodes:
-        node.wait_ready(30)
+    cluster.start_together(nodes)
     calls.put(nodes[0].mounts[0] + "/conf", b"one")
     expect_equal(calls.read(nodes[1].mounts[0] + "/conf"), b"one")
     for node in nodes:
@@ -139,8 +137,8 @@ def a_member_listens_once_its_name_resolves(base):
     need_own_network()
     port, = free_ports(1)
     url = "http://late.example:%d" % port
-    node = rig.Node(base, ("m",), arguments=rig.client_flags(url),
-                    wrap=with_etc(base, {"hosts": "", "nsswitch.conf": "hosts: files\n"}))
+    node = Member(base, ("m",), arguments=rig.client_flags(url),
+                  wrap=with_etc(base, {"hosts": "", "nsswitch.conf": "hosts: files\n"}))
     with contextlib.closing(node):
         node.start()
         expect("listening at" not in node.output(), node.output())
@@ -158,8 +156,8 @@ def a_silent_name_server_delays_neither_the_start_nor_the_stop(base):
     need_own_network()
     url = "http://late.example:%d" % free_ports(1)[0]
     files = {"nsswitch.conf": "hosts: dns\n", "resolv.conf": "nameserver 127.0.0.9\noptions timeout:30 attempts:5\n"}
-    node = rig.Node(base, ("m",), arguments=rig.client_flags(url),
-                    wrap=with_etc(base, files))
+    node = Member(base, ("m",), arguments=rig.client_flags(url),
+                  wrap=with_etc(base, files))
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as name_server, contextlib.closing(node):
         name_server.bind(("127.0.0.9", 53))
         node.start()
@@ -178,7 +176,7 @@ def a_member_without_mounts_refuses_an_address_that_the_machine_lacks(base):
 
 @test(limit=60)
 def a_remote_mount_feeds_the_watchdog(base):
-    server = remote.Server(base)
+    server = standalone(base)
     mount = remote.Remote(base, server.endpoint)
     command = mount.command()
     mount.command = lambda: ["env", "NOTIFY_SOCKET=%s/notify" % base, "WATCHDOG_USEC=100000", *command]
@@ -196,7 +194,7 @@ def a_remote_mount_feeds_the_watchdog(base):
 @test(limit=90)
 def a_client_that_connects_to_itself_does_not_block_the_members_port(base):
     need_own_network()
-    server = remote.Server(base)
+    server = standalone(base)
     port = server.endpoint.rsplit(":", 1)[1].encode()
     setting = "/proc/sys/net/ipv4/ip_local_port_range"
     usual = calls.read(setting)

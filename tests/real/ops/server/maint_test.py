@@ -16,9 +16,9 @@ import subprocess
 import threading
 import time
 
-from harness import calls, etcdctl, rig, tap, waits
+from harness import calls, cluster, etcdctl, rig, tap, waits
 from harness.ports import free_ports
-from harness.served import Running, ctl, fill, hash_of, keelfs, members_of, status
+from harness.served import ctl, fill, hash_of, keelfs, status
 from harness.tap import expect, expect_equal, test
 
 COUNT = 200
@@ -27,7 +27,7 @@ COUNT = 200
 @test(limit=90)
 def etcdctl_saves_a_snapshot_and_keelfs_restores_it(base):
     """The frame is what etcdctl checks; the contents are everything."""
-    with Running(members_of(base, 1)) as (one,):
+    with cluster.running(cluster.members_of(base, 1)) as (one,):
         fill(one)
         ctl(one, "del", "k00007")
         saved, ours = os.path.join(base, "etcdctl.db"), os.path.join(base, "ours.db")
@@ -44,14 +44,14 @@ def etcdctl_saves_a_snapshot_and_keelfs_restores_it(base):
         expect_equal(json.loads(out)["totalKey"], COUNT - 1, "keys in it")
         revision, before = status(one)["header"]["revision"], hash_of(one)
         expect_equal(json.loads(out)["revision"], revision, "its revision")
-    two = members_of(os.path.join(base, "again"), 1)[0]
+    two = cluster.members_of(os.path.join(base, "again"), 1)[0]
     command = ["snapshot", "restore", saved, "--data-dir", two.data, "--name", "n1", "--initial-cluster",
-               two.initial, "--initial-cluster-token", "test", "--initial-advertise-peer-urls", two.own]
+               two.initial_cluster, "--initial-cluster-token", "test", "--initial-advertise-peer-urls", two.peer_url]
     code, out, err = keelfs(*command)
     expect_equal(code, 0, "restore: %s" % err)
     code, _, err = keelfs(*command)
     expect(code == 1 and "will not be overwritten" in err, "restoring twice: %s" % err)
-    with Running([two]):
+    with cluster.running([two]):
         expect_equal(hash_of(two, revision), before, "HashKV before and after")
         expect_equal(ctl(two, "get", "k00007"), "", "the deleted key")
         ctl(two, "put", "k00007", "again")
@@ -60,7 +60,7 @@ def etcdctl_saves_a_snapshot_and_keelfs_restores_it(base):
 
 @test(limit=90)
 def a_damaged_snapshot_is_refused_and_nothing_is_made(base):
-    with Running(members_of(base, 1)) as (one,):
+    with cluster.running(cluster.members_of(base, 1)) as (one,):
         fill(one)
         path, data = os.path.join(base, "s"), os.path.join(base, "data")
         expect_equal(keelfs("snapshot", "save", path, "--endpoints", one.url)[0], 0, "save")
@@ -79,7 +79,7 @@ def a_damaged_snapshot_is_refused_and_nothing_is_made(base):
 @test(limit=90)
 def a_full_store_raises_nospace_and_clears_it_when_there_is_room(base):
     """etcd's runbook ends in `alarm disarm`; here the room is enough."""
-    with Running(members_of(base, 1, ["--quota-backend-bytes", "14000000"])) as (one,):
+    with cluster.running(cluster.members_of(base, 1, ["--quota-backend-bytes", "14000000"])) as (one,):
         fill(one, 550, 20000)
         hash_of(one)  # all of it into the file
         refused = ""
@@ -123,14 +123,14 @@ def small_disk(path):
 @test(limit=90)
 def maintenance_on_a_full_disk_works_or_says_why(base):
     """What only reads works, with all that was acknowledged; what needs room fails."""
-    one = members_of(base, 1)[0]
+    one = cluster.members_of(base, 1)[0]
     disk, saved = os.path.join(one.data, "store"), os.path.join(base, "saved.db")
 
     def expect_refused(*words):
         said = ctl(one, *words, check=False, timeout=20)
         expect("no space left on device" in said, "%s on a full disk: %s" % (" ".join(words), said))
 
-    with small_disk(disk) as fill_up, Running([one]):
+    with small_disk(disk) as fill_up, cluster.running([one]):
         fill(one, 50)
         hash_of(one)  # all of it into the file
         fill_up()
@@ -146,25 +146,25 @@ def maintenance_on_a_full_disk_works_or_says_why(base):
         os.unlink(os.path.join(disk, "filler"))
         expect("Finished defragmenting" in ctl(one, "defrag"), "defrag when there is room")
         expect_equal(hash_of(one), hashed, "HashKV once all is flushed")
-    two = members_of(os.path.join(base, "again"), 1)[0]
+    two = cluster.members_of(os.path.join(base, "again"), 1)[0]
     code, _, err = keelfs("snapshot", "restore", saved, "--data-dir", two.data, "--name", "n1", "--initial-cluster",
-                          two.initial, "--initial-advertise-peer-urls", two.own)
+                          two.initial_cluster, "--initial-advertise-peer-urls", two.peer_url)
     expect_equal(code, 0, "restore: %s" % err)
-    with Running([two]):
+    with cluster.running([two]):
         expect_equal(ctl(two, "get", "", "--prefix"), keys, "the restored keys")
         expect_equal(hash_of(two), hashed, "HashKV of what was restored")
 
 
 @test(limit=90)
 def a_join_that_the_leader_s_full_disk_blocks_is_logged_on_both_sides(base):
-    one, two = members_of(base, 2)
-    one.arguments += ["--initial-cluster", "n1=" + one.own]
+    one, two = cluster.members_of(base, 2)
+    one.arguments += ["--initial-cluster", "n1=" + one.peer_url]
     two.arguments += ["--initial-cluster-state", "existing"]
     disk = os.path.join(one.data, "store")
-    with small_disk(disk) as fill_up, Running([one]), contextlib.closing(two):
+    with small_disk(disk) as fill_up, cluster.running([one]), contextlib.closing(two):
         fill_up()
         fill(one, 50)
-        ctl(one, "member", "add", "n2", "--learner", "--peer-urls", two.own)
+        ctl(one, "member", "add", "n2", "--learner", "--peer-urls", two.peer_url)
         two.spawn()
         for m in (one, two):
             tap.wait_until(lambda: re.search("cannot join.* is full", m.output()), 20, "the cause in " + m.log)
@@ -181,7 +181,7 @@ def snapshot_save_replaces_a_file_as_etcdctl_or_with_force(base):
         return subprocess.run([*command, "--endpoints", one.url, saved], capture_output=True).returncode
 
     forced = (rig.keelfs(), "snapshot", "save", "--force")
-    with Running(members_of(base, 1)) as (one,):
+    with cluster.running(cluster.members_of(base, 1)) as (one,):
         for command in (("etcdctl", "snapshot", "save"), (link, "snapshot", "save"), forced):
             calls.put(saved, b"earlier")
             with open(saved, "rb") as earlier:
@@ -200,13 +200,13 @@ def snapshot_save_replaces_a_file_as_etcdctl_or_with_force(base):
 @test(limit=60)
 def a_snapshot_is_restored_into_a_mount_point_and_below_missing_directories(base):
     saved, volume = os.path.join(base, "saved.db"), os.path.join(base, "volume")
-    with Running(members_of(base, 1)) as (one,):
+    with cluster.running(cluster.members_of(base, 1)) as (one,):
         ctl(one, "put", "k", "v")
         ctl(one, "snapshot", "save", saved)
 
     def restore(data):
         return keelfs("snapshot", "restore", saved, "--data-dir", data, "--name", "n1", "--initial-cluster",
-                      one.initial, "--initial-advertise-peer-urls", one.own)
+                      one.initial_cluster, "--initial-advertise-peer-urls", one.peer_url)
 
     rig.need_root("mounting a tmpfs")
     os.mkdir(volume)
@@ -221,7 +221,7 @@ def a_snapshot_is_restored_into_a_mount_point_and_below_missing_directories(base
     for one.data in (volume, os.path.join(base, "a", "b", "data") + "/"):
         expect_equal(restore(one.data)[::2], (0, ""), "restore into " + one.data)
         expect_equal(restore(one.data)[0], 1, "a second restore")
-        with Running([one]):
+        with cluster.running([one]):
             expect_equal(ctl(one, "get", "k"), "k\nv\n")
     rig.unmount(volume)
 
@@ -229,7 +229,7 @@ def a_snapshot_is_restored_into_a_mount_point_and_below_missing_directories(base
 @test(limit=30)
 def a_first_start_on_a_full_disk_says_why_it_fails(base):
     """LMDB writes its lock file through a mapping, where no room is SIGBUS."""
-    one = members_of(base, 1)[0]
+    one = cluster.members_of(base, 1)[0]
     with small_disk(os.path.join(one.data, "store")) as fill_up:
         fill_up()
         one.spawn()
@@ -240,7 +240,7 @@ def a_first_start_on_a_full_disk_says_why_it_fails(base):
 @test(limit=120)
 def defragmentation_and_snapshots_let_writes_through(base):
     """Writers must not notice: the longest of their pauses is bounded."""
-    with Running(members_of(base, 1)) as (one,):
+    with cluster.running(cluster.members_of(base, 1)) as (one,):
         fill(one, 2000, 5000)
         ctl(one, "del", "k00", "--prefix")
         ctl(one, "compaction", str(status(one)["header"]["revision"]), "--physical")
@@ -259,8 +259,8 @@ def defragmentation_and_snapshots_let_writes_through(base):
 
 @test(limit=90)
 def history_is_compacted_by_itself(base):
-    with Running(members_of(base, 1, ["--auto-compaction-mode", "periodic", "--auto-compaction-retention", "1s"])) as (
-            one,):
+    flags = ["--auto-compaction-mode", "periodic", "--auto-compaction-retention", "1s"]
+    with cluster.running(cluster.members_of(base, 1, flags)) as (one,):
         for n in range(5):
             ctl(one, "put", "a", str(n))
         tap.wait_until(lambda: "compacted" in ctl(one, "get", "a", "--rev=3", check=False), 20, "compaction")
@@ -272,25 +272,25 @@ def one_that_differs(base, arguments=()):
     comparison can tell."""
     files = {}
     for name, value in (("right", "1"), ("wrong", "2")):
-        with Running(members_of(os.path.join(base, name), 1)) as (m,):
+        with cluster.running(cluster.members_of(os.path.join(base, name), 1)) as (m,):
             ctl(m, "put", "a", value)
             files[name] = os.path.join(base, name + ".db")
             expect_equal(keelfs("snapshot", "save", files[name], "--endpoints", m.url)[0], 0, "save")
     infos = [keelfs("snapshot", "status", files[name], "-w", "fields")[1] for name in ("right", "wrong")]
     positions = [re.search(r'"Index" : (\d+)\n"Term" : (\d+)', text).groups() for text in infos]
     expect_equal(positions[0], positions[1], "both are of one entry")
-    three = members_of(os.path.join(base, "three"), 3, arguments)
+    three = cluster.members_of(os.path.join(base, "three"), 3, arguments)
     for m, name in zip(three, ("right", "right", "wrong")):
         code, _, err = keelfs("snapshot", "restore", files[name], "--data-dir", m.data, "--name", m.name,
-                              "--initial-cluster", m.initial, "--initial-cluster-token", "test",
-                              "--initial-advertise-peer-urls", m.own)
+                              "--initial-cluster", m.initial_cluster, "--initial-cluster-token", "test",
+                              "--initial-advertise-peer-urls", m.peer_url)
         expect_equal(code, 0, "restore: %s" % err)
     return three
 
 
 @test(limit=180, soak="comparisons are a minute apart")
 def members_are_compared_as_often_as_the_flag_says(base):
-    with Running(members_of(base, 3, ["--corrupt-check-time", "1m", "--log-level", "debug"])) as three:
+    with cluster.running(cluster.members_of(base, 3, ["--corrupt-check-time", "1m", "--log-level", "debug"])) as three:
         time.sleep(10)
         before = sum(m.output().count("KV hashes match") for m in three)
         tap.wait_until(lambda: sum(m.output().count("KV hashes match") for m in three) > before, 70, "a comparison",
@@ -301,7 +301,7 @@ def members_are_compared_as_often_as_the_flag_says(base):
 def a_member_that_differs_is_found_though_a_question_was_lost(base):
     """It went to one who had no connection then."""
     three = one_that_differs(base)
-    with Running(three):
+    with cluster.running(three):
         bad_id = status(three[2])["header"]["member_id"]
         leader = status(three[0])["leader"]
         asked = next(m for m in three[:2] if status(m)["header"]["member_id"] != leader)
@@ -315,9 +315,9 @@ def a_member_that_differs_is_found_though_a_question_was_lost(base):
 def a_member_whose_history_differs_is_found_at_the_next_compaction(base):
     """No majority can judge it until the difference is overwritten."""
     three = one_that_differs(base, ["--log-level", "debug"])
-    with Running(three[1:]):
+    with cluster.running(three[1:]):
         ctl(three[1], "put", "a", "3")
-        with Running(three[:1]):
+        with cluster.running(three[:1]):
             tap.wait_until(lambda: any("KV hashes match" in m.output() for m in three), 30, "the first comparison")
             ctl(three[0], "compaction", "2")
             line = "memberID:%d alarm:CORRUPT" % status(three[2])["header"]["member_id"]
@@ -328,12 +328,12 @@ def a_member_whose_history_differs_is_found_at_the_next_compaction(base):
 def a_member_that_differs_is_found_once_there_is_a_majority_and_stops_serving(base):
     three = one_that_differs(base)
     with contextlib.ExitStack() as running:
-        good, bad = running.enter_context(Running(three[1:]))
+        good, bad = running.enter_context(cluster.running(three[1:]))
         expect_equal(ctl(bad, "get", "a", "--print-value-only", "--consistency=s"), "2\n", "the wrong value")
         watch = etcdctl.start(bad.url, "watch", "b", stdout=subprocess.DEVNULL, stderr=subprocess.PIPE)
         waits.for_watcher(bad.url)
         ctl(good, "put", "b", "1")
-        running.enter_context(Running(three[:1]))
+        running.enter_context(cluster.running(three[:1]))
         bad_id = status(bad)["header"]["member_id"]
         tap.wait_until(lambda: "memberID:%d alarm:CORRUPT" % bad_id in ctl(good, "alarm", "list"), 30, "the alarm")
         expect_equal(ctl(good, "alarm", "list").count("CORRUPT"), 1, "members under alarm")
@@ -404,14 +404,14 @@ class Proxy(threading.Thread):
 @test(limit=180)
 def a_states_transfer_goes_on_after_a_broken_connection(base):
     """Large states over bad networks would never get there otherwise."""
-    three = members_of(base, 3, ["--snapshot-catchup-entries", "10"])
+    three = cluster.members_of(base, 3, ["--snapshot-catchup-entries", "10"])
     late = three[2]
     hidden = free_ports(1)[0]
-    port = int(late.own.rsplit(":", 1)[1])
-    late.arguments[late.arguments.index("--listen-peer-urls") + 1] = "http://127.0.0.1:%d" % hidden
+    port = int(late.peer_url.rsplit(":", 1)[1])
+    late.set_flag("--listen-peer-urls", "http://127.0.0.1:%d" % hidden)
     proxy = Proxy(port, hidden, [6000000, 16000000])
     proxy.start()
-    with Running(three[:2]) as early:
+    with cluster.running(three[:2]) as early:
         fill(early[0], 1500, 20000, step=10)  # more entries than are kept
         for m in early:
             hash_of(m)  # flushes

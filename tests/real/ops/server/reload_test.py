@@ -12,9 +12,10 @@ import subprocess
 import urllib.error
 import urllib.request
 
-from harness import calls, rig, tap
-from harness.group import Group, Member, etcdctl, id_of
+from harness import calls, cluster, rig, tap
 from harness.handover import PR_SET_CHILD_SUBREAPER, adopt, hand_over
+from harness.member import Member
+from harness.membership import etcdctl, id_of
 from harness.ports import free_ports
 from harness.tap import expect, expect_equal, test
 
@@ -105,24 +106,20 @@ def revoke(base, *names):
 def with_peer_tls(g, *plan, flags=()):
     """Starts a member for each (authority that signs, authority that it trusts). The TLS flags come last.
     In `flags`, {} is the member's name."""
-    g.all = g.now = [Member(g.base, "n%d" % (i + 1)) for i in range(len(plan))]
+    g.all = g.members = [cluster.newcomer(g.base, "n%d" % (i + 1)) for i in range(len(plan))]
     for m, (signer, trusted) in zip(g.all, plan):
         sign(g.base, m.name, signer)
         plain, m.peer_url = m.peer_url, m.peer_url.replace("http:", "https:")
         m.arguments = [word.replace(plain, m.peer_url) for word in m.arguments] + [
             *(flag.format(m.name) for flag in flags), "--peer-cert-file=%s/%s.crt" % (g.base, m.name),
             "--peer-key-file=%s/key" % g.base, "--peer-trusted-ca-file=%s/%s.crt" % (g.base, trusted)]
-    for m in g.all:
-        m.knows(",".join("%s=%s" % (other.name, other.peer_url) for other in g.all))
-        m.spawn()
-    for m in g.all:
-        m.wait_ready(30)
+    cluster.start_together(cluster.introduce(g.all))
     return g.all
 
 
 def http(member, path):
     try:
-        with urllib.request.urlopen(member.client_url + path) as response:
+        with urllib.request.urlopen(member.url + path) as response:
             return response.status, response.read().decode()
     except urllib.error.HTTPError as error:
         return error.code, error.read().decode()
@@ -130,8 +127,8 @@ def http(member, path):
 
 def forced_and_grown(g):
     """The first member still has the flag, and a second member has joined it."""
-    first = Member(g.base, "n1", arguments=[FORCE])
-    g.all, g.now = [first], [first]
+    first = cluster.newcomer(g.base, "n1", arguments=[FORCE])
+    g.all, g.members = [first], [first]
     install(first, None)
     first.start(30)
     g.grow("n2")
@@ -140,7 +137,7 @@ def forced_and_grown(g):
 
 @test(limit=90, needs=("etcdctl",))
 def a_reload_does_not_force_a_new_cluster_again(base):
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         first = forced_and_grown(g)
         install(first, FAILS_LATE)
         failed_reload(first)
@@ -152,7 +149,7 @@ def a_reload_does_not_force_a_new_cluster_again(base):
 
 @test(limit=90, needs=("etcdctl",))
 def forcing_a_new_cluster_is_refused_while_the_others_answer(base):
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         first = forced_and_grown(g)
         expect_equal(first.stop(), 0, "exit status")
         first.spawn()
@@ -166,16 +163,16 @@ def forcing_a_new_cluster_is_refused_while_the_others_answer(base):
 
 @test(limit=60)
 def a_member_that_ran_alone_and_is_told_to_join_is_not_healthy(base):
-    m = Member(base, "n1")
+    m = cluster.newcomer(base, "n1")
     m.start()
     calls.put(m.root + "/kept", b"1")
     alone = list(m.arguments)
     for state in ("new", "existing"):
         expect_equal(m.stop(), 0, "exit status")
         m.knows("n1=%s,n2=http://127.0.0.1:%d" % (m.peer_url, free_ports(1)[0]))
-        m.arguments[m.arguments.index("--initial-cluster-state") + 1] = state
+        m.set_flag("--initial-cluster-state", state)
         m.start()
-        command = subprocess.run([rig.keelfs(), "--endpoints", m.client_url, "endpoint", "health"],
+        command = subprocess.run([rig.keelfs(), "--endpoints", m.url, "endpoint", "health"],
                                  capture_output=True, text=True)
         for text in (m.output(), control(m, "health"), http(m, "/readyz")[1], command.stderr,
                      json.loads(http(m, "/health")[1])["reason"]):
@@ -192,24 +189,24 @@ def a_member_that_ran_alone_and_is_told_to_join_is_not_healthy(base):
 def health_among(m, *others):
     """After a kill, and a start whose --initial-cluster names these too."""
     m.kill()
-    m.knows(",".join("%s=%s" % (one.name, one.peer_url) for one in (m, *others)))
+    m.knows(cluster.initial_cluster([m, *others]))
     m.start(30)
     return control(m, "health")
 
 
 @test(limit=90, needs=("etcdctl",))
 def a_member_add_that_came_to_nothing_does_not_count_as_a_cluster(base):
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         first = g.first()
-        absent, stranger = Member(base, "absent"), Member(base, "stranger")
-        etcdctl(g.now, "member", "add", "absent", "--learner", "--peer-urls", absent.peer_url)
-        etcdctl(g.now, "endpoint", "hashkv")  # waits for the flush
+        absent, stranger = cluster.newcomer(base, "absent"), cluster.newcomer(base, "stranger")
+        etcdctl(g.members, "member", "add", "absent", "--learner", "--peer-urls", absent.peer_url)
+        etcdctl(g.members, "endpoint", "hashkv")  # waits for the flush
         expect_equal(health_among(first, absent), "ok\n", "while it waits for its learner")
         expect("only ever run alone" in health_among(first, stranger), "with a learner that never ran")
-        etcdctl(g.now, "member", "remove", id_of(g.now, absent.peer_url))
+        etcdctl(g.members, "member", "remove", id_of(g.members, absent.peer_url))
         for _ in range(2):
             expect("only ever run alone" in health_among(first, stranger), "after member remove")
-        expect("added to cluster" in etcdctl(g.now, "member", "add", "voter", "--peer-urls", stranger.peer_url,
+        expect("added to cluster" in etcdctl(g.members, "member", "add", "voter", "--peer-urls", stranger.peer_url,
                                              "--command-timeout=2s", ok=False), "a voter is added")
         first.stop()
         first.arguments.append(FORCE)
@@ -222,10 +219,10 @@ def a_member_add_that_came_to_nothing_does_not_count_as_a_cluster(base):
 
 @test(limit=90, needs=("etcdctl",))
 def a_member_that_was_left_alone_is_healthy(base):
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         g.together(["n1", "n2"])
-        first = g.now[0]
-        for m in g.now:
+        first = g.members[0]
+        for m in g.members:
             m.stop()
         for flags in ([FORCE], []):
             first.arguments = [word for word in first.arguments if word != FORCE] + flags
@@ -243,7 +240,7 @@ def a_reload_with_a_bad_key_keeps_the_previous_keys(base):
     new_key(path["jwt"], EC)
     openssl("pkey", "-in", path["jwt"], "-pubout", "-out", path["jwt"] + ".pub")
     new_key(path["rsa"], RSA)
-    m = Member(base, "n1", arguments=[
+    m = cluster.newcomer(base, "n1", arguments=[
         "--cert-file", path["client"] + ".crt", "--key-file", path["client"],
         "--peer-cert-file", path["peer"] + ".crt", "--peer-key-file", path["peer"],
         "--auth-token", "jwt,sign-method=ES256,priv-key=%s,pub-key=%s.pub" % (path["jwt"], path["jwt"])])
@@ -267,7 +264,7 @@ def a_reload_checks_the_configuration_file_first(base):
                          % (base, data, host, port, more)).encode())
 
     configure()
-    node = rig.Node(base=base, mounts=("m",), arguments=["--config-file", file])
+    node = Member(base=base, mounts=("m",), arguments=["--config-file", file])
     node.start()
     for change, reason in (({"data": "other"}, "cannot change the data directory"),
                            ({"host": "192.0.2.1"}, "cannot listen on"),  # reserved for documentation: never local
@@ -287,13 +284,13 @@ def a_reload_checks_the_configuration_file_first(base):
 
 @test(limit=90, needs=("openssl",))
 def forcing_a_new_cluster_is_refused_while_the_others_fail_in_tls(base):
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         first, second = with_peer_tls(g, ("ca", "ca"), ("ca", "ca"))
         first.stop()
         sign(base, "n1", days=-1)
         secure = first.arguments
         plain = [word.replace("https:", "http:") for word in secure[:-3]]
-        for arguments, cause in ((secure, "127.0.0.1:%d" % second.peer), (plain, "has no peer certificates")):
+        for arguments, cause in ((secure, "127.0.0.1:%d" % second.peer_port), (plain, "has no peer certificates")):
             first.arguments = arguments + [FORCE]
             first.spawn()
             tap.wait_until(lambda: first.is_ready() or not first.alive(), 30, "the refusal")
@@ -309,7 +306,7 @@ def forcing_a_new_cluster_is_refused_while_the_others_fail_in_tls(base):
 
 @test(limit=90, needs=("openssl",))
 def a_reload_refuses_a_peer_certificate_that_the_others_would_refuse(base):
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         sign(base, "n1")
         revoke(base)
         first, _ = with_peer_tls(g, ("ca", "ca"), ("ca", "ca"), flags=["--peer-crl-file=%s/crl" % base])
@@ -327,7 +324,7 @@ def a_reload_refuses_a_peer_certificate_that_the_others_would_refuse(base):
 
 @test(limit=90, needs=("openssl",))
 def a_reload_asks_the_others_about_separate_peer_certificates(base):
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         sign(base, "n1-client", "ca", usage="clientAuth")
         sign(base, "n2-client", "ca", usage="clientAuth")
         sign(base, "n1", "other")
@@ -363,7 +360,7 @@ def a_reload_refuses_an_address_that_a_third_process_holds(base):
 
     kept = ("http://127.0.0.1:%d" % own, "unix://%s/own" % base)
     configure(*kept)
-    node = rig.Node(base=base, mounts=("m",), arguments=["--config-file", file])
+    node = Member(base=base, mounts=("m",), arguments=["--config-file", file])
     node.start()
     with socket.create_server(("127.0.0.1", listening)), socket.create_server(("127.0.0.2", own)), \
             socket.create_server(path, family=socket.AF_UNIX), socket.socket() as idle:
@@ -391,7 +388,7 @@ def a_reload_keeps_listening_at_the_peer_url(base):
             "initial-cluster: n0=%s,n1=%s\npeer-auto-tls: true\nlisten-peer-urls: %s\n"
             % (n, base, n, urls[2 + n], urls[n], urls[0], urls[1], listeners)).encode())
 
-    nodes = [rig.Node(base="%s/n%d" % (base, n), mounts=("m",), arguments=["--config-file", "%s/%d.yaml" % (base, n)])
+    nodes = [Member(base="%s/n%d" % (base, n), mounts=("m",), arguments=["--config-file", "%s/%d.yaml" % (base, n)])
              for n in range(2)]
     for n, node in enumerate(nodes):
         configure(n, urls[n])
@@ -408,7 +405,7 @@ def a_reload_keeps_listening_at_the_peer_url(base):
 
 @test(limit=90, needs=("openssl",))
 def a_reload_accepts_a_ca_that_only_the_others_trust(base):
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         first, _ = with_peer_tls(g, ("ca", "other"), ("other", "ca"))
         hand_over(first)
         calls.put(first.root + "/after", b"written")
@@ -416,7 +413,7 @@ def a_reload_accepts_a_ca_that_only_the_others_trust(base):
 
 @test(limit=90, needs=("openssl",))
 def a_single_member_only_warns_about_an_expired_peer_certificate(base):
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         first, = with_peer_tls(g, ("ca", "ca"))
         first.stop()
         sign(base, "n1", days=-1)
@@ -427,7 +424,7 @@ def a_single_member_only_warns_about_an_expired_peer_certificate(base):
 
 @test(limit=60, needs=("openssl",))
 def a_fifo_in_place_of_a_tls_file_is_refused(base):
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         first, _ = with_peer_tls(g, ("ca", "ca"), ("ca", "ca"))
         context = ssl.create_default_context(cafile=base + "/ca.crt")
         context.load_cert_chain(base + "/n2.crt", base + "/key")
@@ -436,7 +433,7 @@ def a_fifo_in_place_of_a_tls_file_is_refused(base):
             path = os.path.join(base, name)
             os.remove(path)
             os.mkfifo(path)
-            with socket.create_connection(("127.0.0.1", first.peer), 10 * tap.SLOW) as plain:
+            with socket.create_connection(("127.0.0.1", first.peer_port), 10 * tap.SLOW) as plain:
                 context.wrap_socket(plain, server_hostname="127.0.0.1").close()
             tap.wait_until(lambda: "'%s' is not a regular file" % path in first.output(), 10, "the warning")
 
@@ -448,7 +445,7 @@ def reloads_leak_no_descriptor(base):
         return sorted(name for name in (os.path.realpath(directory + fd) for fd in os.listdir(directory))
                       if name.endswith("data.mdb"))
 
-    m = Member(base, "n1")
+    m = cluster.newcomer(base, "n1")
     install(m, None)
     m.start()
     before = files()
@@ -462,7 +459,7 @@ def reloads_leak_no_descriptor(base):
 def the_new_main_process_is_a_child_of_the_service_manager(base):
     """Otherwise systemd does not wait for it, and follows SIGTERM with SIGKILL at once."""
     ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
-    m = Member(base, "n1")
+    m = cluster.newcomer(base, "n1")
     install(m, None)
     m.start()
     # The script reports its parent while the old process is certain to be alive.
@@ -479,7 +476,7 @@ def the_watchdog_is_reset_when_the_main_process_changes(base):
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind(base + "/notify")
         manager.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
-        m = Member(base, "n1")
+        m = cluster.newcomer(base, "n1")
         m.wrap = ["env", "NOTIFY_SOCKET=%s/notify" % base, "WATCHDOG_USEC=3600000000"]
         m.start()
         old, from_old = m.pid, []
@@ -494,10 +491,10 @@ def the_watchdog_is_reset_when_the_main_process_changes(base):
 
 @test(limit=90, needs=("etcdctl",))
 def a_reload_without_a_quorum_keeps_the_mount_responding(base):
-    with Group(base) as g:
-        first = Member(base, "n1")
+    with cluster.Cluster(base, 0) as g:
+        first = cluster.newcomer(base, "n1")
         first.arguments += ["--mount-options", "consistency=serializable"]
-        g.all, g.now = [first], [first]
+        g.all, g.members = [first], [first]
         first.start(30)
         second = g.grow("n2")
         calls.put(first.root + "/kept", b"1")
@@ -513,7 +510,7 @@ def a_reload_without_a_quorum_keeps_the_mount_responding(base):
 
 @test(limit=150, soak="waits twice for the 30 s timeout")
 def a_new_process_that_hangs_is_killed(base):
-    m = Member(base, "n1")
+    m = cluster.newcomer(base, "n1")
     install(m, None)
     m.start()
     for script in (b"#!/bin/sh\nexec sleep 1000\n", b"#!/bin/sh\nprintf r >&3\nexec sleep 1000\n"):

@@ -10,7 +10,7 @@ import random
 import subprocess
 import urllib.request
 
-from harness import calls, gateway, joined, release, remote, rig, served, tap
+from harness import calls, cluster, gateway, joined, release, remote, rig, served, tap
 from harness.tap import expect, expect_equal, test
 
 SIZE = 500000
@@ -24,7 +24,7 @@ def resize(m, megabytes):
 def on_disks(base, megabytes, arguments=(), binary=None):
     """Of 64 MiB, the WAL takes half, and the reserve a quarter."""
     rig.need_root("mounting a tmpfs")
-    members = served.members_of(base, len(megabytes), arguments)
+    members = cluster.members_of(base, len(megabytes), arguments)
     with contextlib.ExitStack() as stack:
         for m, size in zip(members, megabytes):
             m.binary = binary
@@ -32,7 +32,7 @@ def on_disks(base, megabytes, arguments=(), binary=None):
             if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=%dm,mode=700" % size, "disk", m.data]).returncode:
                 raise tap.Skip("a tmpfs cannot be mounted")
             stack.callback(rig.unmount, m.data)
-        yield stack.enter_context(served.Running(members))
+        yield stack.enter_context(cluster.running(members))
 
 
 def write(m, count, key=lambda n: "/file"):
@@ -82,14 +82,14 @@ def history_stays_if_other_files_leave_no_space_to_compact_it(base):
 @test(limit=120, needs=("mkfs.ext4", "setpriv"), soak="waits for several measurements of the disk")
 def root_uses_its_reserve_on_a_disk_that_another_user_has_filled(base):
     rig.need_root("mounting an ext4")
-    m, = served.members_of(base, 1)
+    m, = cluster.members_of(base, 1)
     os.makedirs(m.data, exist_ok=True)
     script = "truncate -s 20G $0.img; mkfs.ext4 -q -N 2000 -J size=16 $0.img; mount -o loop $0.img $0"
     if subprocess.run(["sh", "-ec", script, m.data]).returncode:
         raise tap.Skip("an ext4 cannot be mounted")
     with contextlib.ExitStack() as stack:
         stack.callback(rig.unmount, m.data)
-        stack.enter_context(served.Running([m]))
+        stack.enter_context(cluster.running([m]))
         leave_history(m)
         with open(m.data + "/other", "w") as other:
             os.fchmod(other.fileno(), 0o666)
@@ -105,7 +105,7 @@ def root_uses_its_reserve_on_a_disk_that_another_user_has_filled(base):
 def a_member_rewrites_the_record_of_its_read_leases_on_a_full_disk(base):
     """An upgrade does that too. Another user has taken the reserved blocks, so a freed block does not come back."""
     rig.need_root("mounting an ext4")
-    m, = served.members_of(base, 1)
+    m, = cluster.members_of(base, 1)
     m.wrap = ["setpriv", "--bounding-set=-sys_resource", "--inh-caps=-sys_resource"]
     os.makedirs(m.data, exist_ok=True)
     script = "truncate -s 128M $0.img; mkfs.ext4 -q -b 4096 $0.img; mount -o loop,resuid=5000 $0.img $0"
@@ -113,7 +113,7 @@ def a_member_rewrites_the_record_of_its_read_leases_on_a_full_disk(base):
         raise tap.Skip("an ext4 cannot be mounted")
     with contextlib.ExitStack() as stack:
         stack.callback(rig.unmount, m.data)
-        stack.enter_context(served.Running([m]))
+        stack.enter_context(cluster.running([m]))
         gateway.put(m, "/file", b"kept")
         m.stop()
         with open(m.data + "/other", "w") as other:

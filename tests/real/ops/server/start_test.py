@@ -10,6 +10,7 @@ import subprocess
 import time
 
 from harness import calls, rig, tap
+from harness.member import Member
 from harness.tap import expect, expect_equal, test
 
 
@@ -51,7 +52,7 @@ def help_and_version_are_there(base):
 
 @test()
 def a_second_server_on_a_data_directory_is_refused(base):
-    node = rig.Node(base=base)
+    node = Member(base=base)
     try:
         node.start()
         os.mkdir(base + "/c")
@@ -91,7 +92,7 @@ def mount_points_that_cannot_be_are_refused(base):
 
 @test()
 def a_mount_point_where_a_live_node_is_mounted_is_refused(base):
-    node = rig.Node(base=base)
+    node = Member(base=base)
     try:
         node.start()
         calls.put(node.mounts[0] + "/f", b"v")
@@ -119,7 +120,7 @@ def the_same_mount_point_twice_is_refused(base):
 
 @test()
 def a_dead_mount_left_by_a_killed_node_is_replaced(base):
-    node = rig.Node(base=base)
+    node = Member(base=base)
     try:
         node.start()
         calls.put(node.mounts[0] + "/f", b"v")
@@ -135,7 +136,7 @@ def a_dead_mount_left_by_a_killed_node_is_replaced(base):
 
 @test()
 def a_dead_mount_that_is_held_open_is_replaced_too(base):
-    node = rig.Node(base=base)
+    node = Member(base=base)
     try:
         node.start()
         calls.put(node.mounts[0] + "/f", b"v")
@@ -173,7 +174,7 @@ def a_mount_over_a_directory_that_is_not_empty_hides_it_and_gives_it_back(base):
     os.mkdir(base + "/a")
     with open(base + "/a/below", "w") as f:
         f.write("x")
-    node = rig.Node(base=base, mounts=("a",))
+    node = Member(base=base, mounts=("a",))
     try:
         node.start()
         expect_equal(os.listdir(base + "/a"), [], "entries of the mount")
@@ -186,7 +187,7 @@ def a_mount_over_a_directory_that_is_not_empty_hides_it_and_gives_it_back(base):
 @test()
 def sigint_stops_as_sigterm_does(base):
     for number in (signal.SIGINT, signal.SIGTERM):
-        node = rig.Node(base=base, mounts=("m",))
+        node = Member(base=base, mounts=("m",))
         try:
             node.start()
             calls.put(node.mounts[0] + "/f", b"%d" % number)
@@ -202,7 +203,7 @@ def sigint_stops_as_sigterm_does(base):
 @test()
 def a_stop_while_starting_is_clean(base):
     """SIGTERM at any moment of the start: no mount stays."""
-    node = rig.Node(base=base)
+    node = Member(base=base)
     try:
         for step in range(12):
             node.spawn()
@@ -242,7 +243,7 @@ def relative_paths_and_paths_with_spaces_work(base):
 
 @test()
 def a_node_without_a_mount_runs(base):
-    node = rig.Node(base=base, mounts=()).serve_clients()
+    node = Member(base=base, mounts=()).serve_clients()
     try:
         node.start()
         expect_equal(node.stop(), 0, "exit status")
@@ -252,7 +253,7 @@ def a_node_without_a_mount_runs(base):
 
 @test()
 def the_data_directory_is_private(base):
-    node = rig.Node(base=base, mounts=("m",))
+    node = Member(base=base, mounts=("m",))
     try:
         node.start()
         expect_equal(oct(os.stat(node.data).st_mode & 0o077), "0o0", "rights of others on the data directory")
@@ -275,7 +276,7 @@ def root_keeps_the_rights_that_it_needs(base):
     if not int(mine["CapEff"], 16) >> needed["SYS_PTRACE"] & 1:
         raise tap.Skip("there is little to give up here")
     wanted = int(mine["CapEff"], 16) & sum(1 << number for number in needed.values())
-    node = rig.Node(base=base, mounts=("m",))
+    node = Member(base=base, mounts=("m",))
     try:
         node.start()
         for thread in os.listdir("/proc/%d/task" % node.pid):

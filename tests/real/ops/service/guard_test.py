@@ -8,6 +8,7 @@ import signal
 import subprocess
 
 from harness import calls, rig, tap
+from harness.member import Member
 from harness.tap import expect, expect_equal, test
 
 UNIT = "keelfs.service"
@@ -64,7 +65,7 @@ def only_the_empty_mount_points_of_the_current_settings_refuse_writes(base):
 
 @test(limit=90, needs=["chattr"])
 def dead_and_unresponsive_mounts_are_unmounted(base):
-    node = rig.Node(base, ("m",))
+    node = Member(base, ("m",))
     mount = node.mounts[0]
     with machine(base), contextlib.closing(node):
         node.start()

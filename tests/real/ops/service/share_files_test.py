@@ -16,6 +16,7 @@ import time
 from harness import rig, tap
 from harness.calls import put, read, read_or_none
 from harness.change_examples import changes
+from harness.member import Member
 from harness.shares import Share
 from harness.tap import expect, expect_equal, test
 
@@ -41,7 +42,7 @@ def sharing(base, files, **variables):
     """Yields the first machine's share of a directory with these files."""
     rig.need_root("a share")
     fill(base + "/etc/app", files)
-    with contextlib.closing(rig.Node(base=base, mounts=("a",)).serve_clients()) as node:
+    with contextlib.closing(Member(base=base, mounts=("a",)).serve_clients()) as node:
         node.start()
         with Share(base, base + "/a", base + "/a/app", base + "/etc/app", **variables) as share:
             share.node = node
@@ -69,7 +70,7 @@ def saved(share, name):
 @test(limit=90)
 def an_edit_right_after_the_first_start_is_not_taken_for_a_joining_machines_file(base):
     fill(base + "/etc/app", {"conf": b"0"})
-    with contextlib.closing(rig.Node(base=base, mounts=("a",))) as node:
+    with contextlib.closing(Member(base=base, mounts=("a",))) as node:
         node.start()
         for n in b"1", b"2":  # the machine that makes the first copy, and one that joins with the same files
             with Share(base, base + "/a", base + "/a/app", base + "/etc/app", SHOW_DELAY="0.3") as share:
@@ -357,7 +358,7 @@ def no_revision_shows_a_file_that_was_private_before_and_after_a_publication(bas
 @test(limit=90)
 def a_private_file_that_another_account_gets_is_reported(base):
     rig.need_root("a share")
-    with contextlib.closing(rig.Node(base=base, mounts=("a",))) as node:
+    with contextlib.closing(Member(base=base, mounts=("a",))) as node:
         node.start()
         for top, group in (base + "/etc/app", "daemon"), (base + "/a/app", "bin"):
             fill(top, {"key": b"secret"})
@@ -388,7 +389,7 @@ def a_share_holds_a_single_file_beside_a_directory(base):
 @test(limit=90)
 def a_second_machine_follows_a_single_file(base):
     fill(base, {"one/hosts": b"first", "two/hosts": b"second"})
-    with contextlib.closing(rig.Node(base=base, mounts=("a",))) as node, contextlib.ExitStack() as stack:
+    with contextlib.closing(Member(base=base, mounts=("a",))) as node, contextlib.ExitStack() as stack:
         node.start()
         shares = []
         for machine in "/one", "/two":

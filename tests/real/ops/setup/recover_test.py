@@ -8,9 +8,9 @@ import re
 import signal
 import subprocess
 
-from harness import calls, release, rig, tap
-from harness.group import Group, Member, listed
+from harness import calls, cluster, release, rig, tap
 from harness.joined import machines
+from harness.membership import listed
 from harness.ports import free_ports
 from harness.tap import expect, expect_equal, test
 
@@ -111,9 +111,9 @@ def start_without_quorum(m):
 
 @test(limit=180)
 def only_the_newest_running_survivor_is_recovered(base):
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         g.together(["n1", "n2", "n3", "n4"])
-        n1, n2, newest, lagging = g.now
+        n1, n2, newest, lagging = g.members
         lagging.stop()
         calls.put(newest.root + "/k", b"new")
         n1.kill()
@@ -135,22 +135,22 @@ def only_the_newest_running_survivor_is_recovered(base):
 
 @test(limit=120)
 def one_of_two_concurrent_recoveries_succeeds(base):
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         g.together(["n1", "n2", "n3", "n4"])
-        for m in g.now[:2]:
+        for m in g.members[:2]:
             m.kill()
-        commands = [recover(m) for m in g.now[2:]]
+        commands = [recover(m) for m in g.members[2:]]
         said = [c.communicate()[0] for c in commands]
         expect_equal(sorted(c.returncode for c in commands), [0, 1], "".join(said))
-        for m in g.now[2:]:
+        for m in g.members[2:]:
             m.stop() if m.alive() else m.reap()
 
 
 @test(limit=120)
 def a_recovery_that_fails_removes_nobody_and_blocks_no_other(base):
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         g.together(["n1", "n2", "n3", "n4"])
-        n1, n2, n3, n4 = g.now
+        n1, n2, n3, n4 = g.members
         g.led_by(n3)
         calls.put(n3.root + "/k", b"1")
         g.agree()
@@ -189,9 +189,9 @@ def members_of_the_previous_release_stop_too(_):
 
 @test(limit=120)
 def a_crashed_member_with_flags_recovers_at_a_new_address(base):
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         g.together(["n1", "n2"])
-        first, second = g.now
+        first, second = g.members
         calls.put(first.root + "/k", b"only in the WAL")
         done = subprocess.run([rig.keelfs(), "recover", "--yes", "--", "--data-dir", first.data], check=False,
                               capture_output=True, text=True)
@@ -207,24 +207,24 @@ def a_crashed_member_with_flags_recovers_at_a_new_address(base):
         contains(calls.read(base + "/saved").decode("latin-1"), "only in the WAL")
         first.start(30)
         expect_equal([m["peerURLs"] for m in listed([first]).values()], [[url]])
-        g.now = [first]
+        g.members = [first]
         expect_equal(calls.read(g.grow("n3").root + "/k"), b"only in the WAL")
 
 
 @test(limit=60)
 def the_data_directory_of_an_installed_unit_is_found(base):
     """`keelfs install` puts its unit into /etc, and a cluster that was set up by hand has no other such setting."""
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         g.together(["n1"])
-        g.now[0].kill()
+        g.members[0].kill()
         for folder in ("/etc/systemd/system", "/var/lib"):
             os.makedirs(base + folder)
-        os.rename(g.now[0].data, base + "/var/lib/keelfs")
+        os.rename(g.members[0].data, base + "/var/lib/keelfs")
         calls.put(base + "/etc/systemd/system/keelfs.service", b"[Service]\nEnvironment=ETCD_DATA_DIR=/var/lib/keelfs\n")
         done = subprocess.run([rig.keelfs(), "recover", "--yes"], env=dict(os.environ, KEELFS_ROOT=base), check=False,
                               capture_output=True, text=True)
         contains(done.stdout + done.stderr, "is now a single-node cluster")
-        g.now = []
+        g.members = []
 
 
 @test(limit=90)
@@ -236,7 +236,7 @@ def commands_that_bypass_join_warn_and_recover_undoes_a_member_add(base):
     n1.start()
     contains(n1.read("cluster/.keelfs/status"), "store_quota_bytes: 123456789")
     contains(n1.run("recover", "--yes", status=1), "enough members for a quorum")
-    other = Member(base, "other")
+    other = cluster.newcomer(base, "other")
     with open(base + "/plain", "w") as log, subprocess.Popen(
             [n1.binary, "server", "--data-dir", other.data, *other.arguments], env=n1.environment, stdout=log,
             stderr=log) as plain:
@@ -245,7 +245,7 @@ def commands_that_bypass_join_warn_and_recover_undoes_a_member_add(base):
         finally:
             plain.kill()
     expect("another cluster" not in n1.log(), n1.log())
-    contains(n1.attempt("member", "add", "n2", "--peer-urls", "https://127.0.0.1:%d" % other.peer).stderr, "keelfs join")
+    contains(n1.attempt("member", "add", "n2", "--peer-urls", "https://127.0.0.1:%d" % other.peer_port).stderr, "keelfs join")
     n1.run("recover", "--yes")
     n1.start()
     n1.write("cluster/k", "1")

@@ -15,7 +15,7 @@ import subprocess
 import threading
 import time
 
-from harness import calls, gateway, remote, rig, served, tap
+from harness import calls, cluster, gateway, remote, rig, served, tap
 from harness.ports import free_ports
 from harness.tap import expect, expect_equal, test
 
@@ -25,7 +25,7 @@ install -m 4755 -o 7 -g 8 /dev/null run; mkdir -p a/b empty; echo 1 >a/one; ln a
 head -c 3000000 /dev/urandom >large; head -c 2000000 /dev/urandom >a/large; touch -d 2001-02-03 old"""
 
 
-class Sites:
+class Mirrored:
     """A source mounted at `here`, a destination mounted at `there`, and the mirror between them."""
 
     def __init__(self, base):
@@ -34,10 +34,8 @@ class Sites:
         self.here, self.there = self.source.mounts[0], self.standby.mounts[0]
 
     def member(self, name):
-        member = served.members_of(os.path.join(self.base, name), 1)[0]
-        member.mounts = [os.path.join(self.base, name, "mount")]
-        os.mkdir(member.mounts[0])
-        return member
+        home = os.path.join(self.base, name)
+        return cluster.members_of(home, 1, mounts=[home + "/mount"])[0]
 
     def run(self, member, *words):
         status, out, error = served.keelfs("--endpoints", member.url, "--command-timeout=60s", *map(str, words))
@@ -102,8 +100,8 @@ class Sites:
 @contextlib.contextmanager
 def sites(base):
     rig.need_root("chown")
-    s = Sites(base)
-    with served.Running([s.source, s.standby]):
+    s = Mirrored(base)
+    with cluster.running([s.source, s.standby]):
         try:
             yield s
         finally:
@@ -358,7 +356,7 @@ def a_standby_keeps_its_data_if_the_source_is_restored(base):
             s.source.stop()
             shutil.rmtree(s.source.data)
             s.run(s.source, "snapshot", "restore", base + "/backup", "--data-dir", s.source.data, "--name", s.source.name,
-                  "--initial-cluster", s.source.initial, "--initial-advertise-peer-urls", s.source.own,
+                  "--initial-cluster", s.source.initial_cluster, "--initial-advertise-peer-urls", s.source.peer_url,
                   "--initial-cluster-token=test", *flags)
             s.source.start()
             expect_equal(calls.attribute(s.here, "cluster_id"), identity, "the ID of the restored cluster")
@@ -422,7 +420,7 @@ def a_mirror_refuses_to_copy_its_own_writes(base):
         s.standby.stop()
         shutil.rmtree(s.standby.data)
         s.run(s.source, "snapshot", "restore", base + "/snapshot", "--data-dir", s.standby.data, "--name", s.source.name,
-              "--initial-cluster", s.source.initial, "--initial-advertise-peer-urls", s.source.own,
+              "--initial-cluster", s.source.initial_cluster, "--initial-advertise-peer-urls", s.source.peer_url,
               "--initial-cluster-token=test")
         s.standby.start()
         expect_equal(calls.attribute(s.there, "cluster_id"), calls.attribute(s.here, "cluster_id"), "the copy's ID")

@@ -8,8 +8,8 @@ import shutil
 import socket
 import subprocess
 
-from harness import calls, rig, tap
-from harness.group import TIMEOUT, Group, etcdctl, id_of
+from harness import calls, cluster, rig, tap
+from harness.membership import TIMEOUT, etcdctl, id_of
 from harness.ports import free_ports
 from harness.stock_etcd import Etcd
 from harness.tap import expect, expect_equal, test
@@ -35,34 +35,34 @@ def await_status(base, url, exit_status, *codes):
 
 @test(limit=120)
 def dead_members_count_and_an_unreachable_client_url_does_not(base):
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         g.together(["n1", "n2", "n3"])
-        n1, n2, n3 = g.now
-        found = await_status(base, n1.client_url, 0)
-        expect_equal([(m["name"], m["state"]) for m in found["machines"]], [(m.name, "up") for m in g.now])
-        expect(n1.client_url in found["problems"][0]["text"], "the endpoint is not named")
-        for m, url in ((n2, n1.client_url), (n3, "http://127.0.0.1:%d" % free_ports(1)[0])):
+        n1, n2, n3 = g.members
+        found = await_status(base, n1.url, 0)
+        expect_equal([(m["name"], m["state"]) for m in found["machines"]], [(m.name, "up") for m in g.members])
+        expect(n1.url in found["problems"][0]["text"], "the endpoint is not named")
+        for m, url in ((n2, n1.url), (n3, "http://127.0.0.1:%d" % free_ports(1)[0])):
             m.stop()
-            m.arguments[m.arguments.index("--advertise-client-urls") + 1] = url
+            m.set_flag("--advertise-client-urls", url)
             m.start(30)
-        expect_equal(await_status(base, n1.client_url, 0, "member_unchecked")["quorum"], True)
+        expect_equal(await_status(base, n1.url, 0, "member_unchecked")["quorum"], True)
         removal = "keelfs member remove " + id_of([n1], "n3")
         n3.kill()
-        found = await_status(base, n1.client_url, 1, "member_unchecked", "member_down")
+        found = await_status(base, n1.url, 1, "member_unchecked", "member_down")
         expect(removal in found["fixes"]["member_down"], str(found))
         n2.kill()
-        found = await_status(base, n1.client_url, 2, "no_quorum", "member_down")
+        found = await_status(base, n1.url, 2, "no_quorum", "member_down")
         expect_equal((found["quorum"], "keelfs recover -- " in found["fixes"]["no_quorum"]), (False, True))
         n1.kill()
-        expect_equal(await_status(base, n1.client_url, 2, "unreachable")["quorum"], None)
+        expect_equal(await_status(base, n1.url, 2, "unreachable")["quorum"], None)
 
 
 @test(limit=60)
 def a_full_store_is_critical_and_the_fix_names_disarm(base):
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         m = g.first(arguments=["--quota-backend-bytes", "4000000"])
-        expect(any(run(base, m.client_url, "put", str(i), input="x" * 200000).returncode for i in range(40)), "no limit")
-        found = await_status(base, m.client_url, 2, "store_full")
+        expect(any(run(base, m.url, "put", str(i), input="x" * 200000).returncode for i in range(40)), "no limit")
+        found = await_status(base, m.url, 2, "store_full")
         expect_equal(found["quota_bytes"], 4000000)
         tap.wait_until(lambda: b"alarm disarm" in calls.read(m.root + "/.keelfs/health"), 20, "the advice")
         expect("alarm disarm" in found["fixes"]["store_full"], str(found))
@@ -70,14 +70,14 @@ def a_full_store_is_critical_and_the_fix_names_disarm(base):
 
 @test(limit=60)
 def a_refused_login_checks_nothing(base):
-    with Group(base) as g:
+    with cluster.Cluster(base, 0) as g:
         m = g.first(arguments=["--bcrypt-cost", "4"])
         for words in ("user add root:pw", "user grant-role root root", "auth enable"):
             etcdctl([m], *words.split())
-        done = run(base, m.client_url, "status", "--user", "root:pw")
+        done = run(base, m.url, "status", "--user", "root:pw")
         expect_equal((done.returncode, done.stderr), (0, ""))
         for flags in ([], ["--user", "root:wrong"]):
-            done = run(base, m.client_url, "status", *flags)
+            done = run(base, m.url, "status", *flags)
             expect_equal((done.returncode, "quorum" in done.stderr), (3, False), done.stderr)
     with socket.create_server(("127.0.0.1", 0)) as silent:
         done = run(base, "127.0.0.1:%d" % silent.getsockname()[1], "status", "--user", "root:pw", "--command-timeout=1s")
@@ -97,8 +97,8 @@ def stock_etcd_is_checked_at_given_endpoints(base):
 
 @test(limit=90)
 def an_endpoint_that_hangs_hides_no_other(base):
-    with Group(base) as g, socket.create_server(("127.0.0.1", 0)) as silent:
-        urls = "http://127.0.0.1:%d,%s" % (silent.getsockname()[1], g.first().client_url)
+    with cluster.Cluster(base, 0) as g, socket.create_server(("127.0.0.1", 0)) as silent:
+        urls = "http://127.0.0.1:%d,%s" % (silent.getsockname()[1], g.first().url)
         tap.wait_until(lambda: "WARNING: the cluster has a quorum" in run(base, urls, "status", "--command-timeout=1s").stdout,
                        30, "the other endpoint's status")
 

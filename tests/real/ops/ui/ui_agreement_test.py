@@ -2,6 +2,8 @@
 # test: "real ui_agreement" tier=soak seconds=600
 """After random work on a mount, the web page and the commands list the same changes, and undo and restore alike."""
 
+from __future__ import annotations
+
 import base64
 import json
 import os
@@ -11,7 +13,7 @@ import subprocess
 from harness import change_examples, remote, rig, tap
 from harness.browser import Browser
 from harness.change_examples import LISTING, PUBLISH, WITH_SWAP, shell
-from harness.page import SLOW_BROWSER, Rig, Server, compare_folder, mounted, rows
+from harness.page import SLOW_BROWSER, Rig, PageHost, compare_folder, mounted, rows
 from harness.tap import expect_equal, test
 
 STEPS = 40
@@ -41,7 +43,7 @@ PLAN = """const button = document.querySelector(`[aria-label='Undo change ${argu
     })()"""
 
 
-def work(own: Server, folder: str, choose: random.Random) -> dict[int, str]:
+def work(own: PageHost, folder: str, choose: random.Random) -> dict[int, str]:
     """Returns the files after each step, by revision."""
     states = {}
     shell("mkdir -p a/c b; echo 1 | tee {.,a,b,a/c}/{f,g}", folder)
@@ -69,7 +71,7 @@ def keys_of(entries: list[dict]) -> set[str]:
     return {base64.b64decode(entry["key"]).decode() for entry in entries}
 
 
-def plan_of_command(own: Server, change: dict) -> list[str] | None:
+def plan_of_command(own: PageHost, change: dict) -> list[str] | None:
     """Omits the missing directories above the change's files, which the page restores without listing them."""
     done = remote.run("--endpoints", own.url, "undo", "/d/", str(change["number"]), "--dry-run", "-w", "json")
     return None if done.returncode else sorted(key for key in keys_of(json.loads(done.stdout).get("changes", []))
@@ -77,7 +79,7 @@ def plan_of_command(own: Server, change: dict) -> list[str] | None:
 
 
 @test(limit=600, soak=SLOW_BROWSER)
-def the_page_agrees_with_the_commands_after_random_work(b: Browser, s: Server) -> None:
+def the_page_agrees_with_the_commands_after_random_work(b: Browser, s: PageHost) -> None:
     tap.note("SEED=%d" % tap.SEED)
     choose = random.Random(tap.SEED)
     with mounted() as own:

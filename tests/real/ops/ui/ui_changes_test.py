@@ -2,6 +2,8 @@
 # test: "real ui_changes" tier=ci seconds=600
 """The web page's changes and Undo buttons, and what keeps an edit safe."""
 
+from __future__ import annotations
+
 import contextlib
 import os
 import time
@@ -9,16 +11,16 @@ import time
 from harness import change_examples, remote, rig, tap, trial_examples
 from harness.browser import Browser
 from harness.change_examples import shell
-from harness.page import SLOW_BROWSER, Rig, Server, click_undo, coded, key_page, mounted, put_many, rows
+from harness.page import SLOW_BROWSER, Rig, PageHost, click_undo, coded, key_page, mounted, put_many, rows
 from harness.tap import expect, expect_equal, test
 
 
-def advised_range(server: Server, key: str) -> str:
+def advised_range(server: PageHost, key: str) -> str:
     return change_examples.printed_command(remote.run("--endpoints", server.url, "changes", key).stderr, "may continue")[-1]
 
 
 @test(limit=300)
-def the_page_shows_and_undoes_the_changes_of_the_command(b: Browser, s: Server) -> None:
+def the_page_shows_and_undoes_the_changes_of_the_command(b: Browser, s: PageHost) -> None:
     with mounted() as own:
         os.mkdir(own.mounts[0] + "/d")
         b.open(own.url + "/ui/#/folder//d/")
@@ -32,7 +34,7 @@ def the_page_shows_and_undoes_the_changes_of_the_command(b: Browser, s: Server) 
 
 
 @test(limit=180)
-def the_page_marks_parts_and_undos_like_the_command(b: Browser, s: Server) -> None:
+def the_page_marks_parts_and_undos_like_the_command(b: Browser, s: PageHost) -> None:
     with mounted() as own:
         folder = own.mounts[0] + "/d"
         os.mkdir(folder)
@@ -65,7 +67,7 @@ def the_page_marks_parts_and_undos_like_the_command(b: Browser, s: Server) -> No
 
 
 @test(limit=180)
-def the_page_ignores_and_keeps_the_trial_of_a_share(b: Browser, s: Server) -> None:
+def the_page_ignores_and_keeps_the_trial_of_a_share(b: Browser, s: PageHost) -> None:
     with mounted() as own:
         root = own.mounts[0]
         b.open(own.url + "/ui/")
@@ -91,7 +93,7 @@ def the_page_ignores_and_keeps_the_trial_of_a_share(b: Browser, s: Server) -> No
 
 
 @test(limit=120)
-def the_page_undoes_a_publication_and_warns_of_an_unpublished_edit(b: Browser, s: Server) -> None:
+def the_page_undoes_a_publication_and_warns_of_an_unpublished_edit(b: Browser, s: PageHost) -> None:
     with mounted() as own:
         folder = own.mounts[0] + "/d"
         shell("mkdir -p d/sub; cd d; %s ed sub/conf=1 sub/gone=1" % change_examples.PUBLISH, own.mounts[0])
@@ -116,7 +118,7 @@ def the_page_undoes_a_publication_and_warns_of_an_unpublished_edit(b: Browser, s
 
 
 @test(limit=180)
-def the_page_gives_other_contents_the_current_time(b: Browser, s: Server) -> None:
+def the_page_gives_other_contents_the_current_time(b: Browser, s: PageHost) -> None:
     rig.need_program("vim")
     with mounted() as own:
         b.open(own.url + "/ui/")
@@ -129,7 +131,7 @@ def the_page_gives_other_contents_the_current_time(b: Browser, s: Server) -> Non
 
 
 @test(limit=120)
-def the_page_holds_still_under_the_pointer(b: Browser, s: Server) -> None:
+def the_page_holds_still_under_the_pointer(b: Browser, s: PageHost) -> None:
     number = [s.put("/still/" + name, "1") for name in "abc"][1]
     b.open(s.url + "/ui/#/folder//still/")
     b.sees("3 keys", "Owner")
@@ -149,7 +151,7 @@ def the_page_holds_still_under_the_pointer(b: Browser, s: Server) -> None:
 
 
 @test(limit=120)
-def a_large_revert_is_one_row_that_can_be_undone(b: Browser, s: Server) -> None:
+def a_large_revert_is_one_row_that_can_be_undone(b: Browser, s: PageHost) -> None:
     put_many(s, ["/large/%03d" % n for n in range(150)])
     remote.run("--endpoints", s.url, "revert", "--prefix", "/large/", "--to", "1", "--non-atomic", check=True)
     b.open(s.url + "/ui/#/changes//large/")
@@ -160,7 +162,7 @@ def a_large_revert_is_one_row_that_can_be_undone(b: Browser, s: Server) -> None:
 
 
 @test(limit=120)
-def a_restore_spares_reports_and_warns_of_a_release(b: Browser, s: Server) -> None:
+def a_restore_spares_reports_and_warns_of_a_release(b: Browser, s: PageHost) -> None:
     keys = ["/deploy/web/" + name for name in ("machines/a", "machines/b", "machines/c/conf", "stable")]
     to = max(s.put(key, "old") for key in keys)
     for key in keys:
@@ -180,7 +182,7 @@ def a_restore_spares_reports_and_warns_of_a_release(b: Browser, s: Server) -> No
 
 
 @test(limit=300, soak=SLOW_BROWSER)
-def a_quiet_folder_has_its_changes_and_a_long_change_is_one_row(b: Browser, s: Server) -> None:
+def a_quiet_folder_has_its_changes_and_a_long_change_is_one_row(b: Browser, s: PageHost) -> None:
     with mounted() as own:
         shell("mkdir quiet long; echo good >quiet/conf; touch long/{1..2500}; rm -r long", own.mounts[0])
         b.open(own.url + "/ui/#/folder//quiet/")
@@ -191,8 +193,8 @@ def a_quiet_folder_has_its_changes_and_a_long_change_is_one_row(b: Browser, s: S
 
 
 @test(limit=180, soak=SLOW_BROWSER)
-def the_newest_changes_are_shown_while_older_ones_load(b: Browser, s: Server) -> None:
-    with contextlib.closing(Server(rig.directory())) as own:
+def the_newest_changes_are_shown_while_older_ones_load(b: Browser, s: PageHost) -> None:
+    with contextlib.closing(PageHost(rig.directory())) as own:
         put_many(own, ["/deploy/web/machines/%d" % n for n in range(1500)])
         own.put("/newest", "")
         b.open(own.url + "/ui/")
@@ -203,7 +205,7 @@ def the_newest_changes_are_shown_while_older_ones_load(b: Browser, s: Server) ->
 
 
 @test(limit=180, soak=SLOW_BROWSER)
-def undone_parts_get_no_advice(b: Browser, s: Server) -> None:
+def undone_parts_get_no_advice(b: Browser, s: PageHost) -> None:
     with mounted() as own:
         change_examples.split_removal(own.mounts[0], "mktemp -p .")
         number = advised_range(own, "/")
@@ -215,8 +217,8 @@ def undone_parts_get_no_advice(b: Browser, s: Server) -> None:
 
 
 @test(limit=180, soak=SLOW_BROWSER)
-def older_changes_are_read_on_request(b: Browser, s: Server) -> None:
-    with contextlib.closing(Server(rig.directory())) as own:
+def older_changes_are_read_on_request(b: Browser, s: PageHost) -> None:
+    with contextlib.closing(PageHost(rig.directory())) as own:
         own.put("/oldest", "")
         put_many(own, ["/d/%04d" % n for n in range(1500)])
         b.open(own.url + "/ui/#/changes")
@@ -225,7 +227,7 @@ def older_changes_are_read_on_request(b: Browser, s: Server) -> None:
 
 
 @test(limit=180, soak=SLOW_BROWSER)
-def the_pages_undo_destroys_nothing_else(b: Browser, s: Server) -> None:
+def the_pages_undo_destroys_nothing_else(b: Browser, s: PageHost) -> None:
     with mounted() as own:
         def run(script: str) -> int:
             return int(shell(script + "; cat .keelfs/revision", own.mounts[0]))
@@ -254,7 +256,7 @@ def the_pages_undo_destroys_nothing_else(b: Browser, s: Server) -> None:
 
 
 @test(limit=120)
-def the_page_hides_no_link_and_warns_of_a_move_by_copying(b: Browser, s: Server) -> None:
+def the_page_hides_no_link_and_warns_of_a_move_by_copying(b: Browser, s: PageHost) -> None:
     with mounted() as own:
         root = own.mounts[0]
         removed = shell("mkdir -p d/e; echo 1 | tee only >d/e/f; rm d/e/f; cat .keelfs/revision; rmdir d/e; ln -s x d/e", root)
@@ -272,7 +274,7 @@ def the_page_hides_no_link_and_warns_of_a_move_by_copying(b: Browser, s: Server)
 
 
 @test(limit=120)
-def the_page_refuses_a_rename_whose_target_was_renamed_again(b: Browser, s: Server) -> None:
+def the_page_refuses_a_rename_whose_target_was_renamed_again(b: Browser, s: PageHost) -> None:
     with mounted() as own:
         root = own.mounts[0]
         b.open(own.url + "/ui/#/changes")
@@ -285,7 +287,7 @@ def the_page_refuses_a_rename_whose_target_was_renamed_again(b: Browser, s: Serv
 
 
 @test(limit=120)
-def an_authors_list_has_a_write_that_reverses_another_authors(b: Browser, s: Server) -> None:
+def an_authors_list_has_a_write_that_reverses_another_authors(b: Browser, s: PageHost) -> None:
     with mounted() as own:
         last = shell("echo 1 | tee f >/dev/null; echo 2 >f; echo 1 | tee f >/dev/null; cat .keelfs/revision", own.mounts[0])
         b.open(own.url + "/ui/#/changes/?author=tee")
@@ -294,8 +296,8 @@ def an_authors_list_has_a_write_that_reverses_another_authors(b: Browser, s: Ser
 
 
 @test(limit=120)
-def a_revision_with_over_a_thousand_keys_is_one_row(b: Browser, s: Server) -> None:
-    with contextlib.closing(Server(rig.directory())) as own:
+def a_revision_with_over_a_thousand_keys_is_one_row(b: Browser, s: PageHost) -> None:
+    with contextlib.closing(PageHost(rig.directory())) as own:
         put_many(own, ["/d/%04d" % n for n in range(1100)])
         own.ask("kv/deleterange", key=coded("/d/"), range_end=coded("/d0"))
         own.put("/later", "1")
@@ -308,7 +310,7 @@ def a_revision_with_over_a_thousand_keys_is_one_row(b: Browser, s: Server) -> No
 
 
 @test(limit=120)
-def a_list_says_that_it_omits_registrations(b: Browser, s: Server) -> None:
+def a_list_says_that_it_omits_registrations(b: Browser, s: PageHost) -> None:
     s.ask("kv/put", key=coded("/services/web1"), lease=s.ask("lease/grant", TTL=600)["ID"])
     b.open(s.url + "/ui/#/changes//services/")
     b.sees("Keys with a lease and temporary files need")
@@ -317,7 +319,7 @@ def a_list_says_that_it_omits_registrations(b: Browser, s: Server) -> None:
 
 
 @test(limit=120)
-def a_new_key_can_be_typed_with_its_leading_slash(b: Browser, s: Server) -> None:
+def a_new_key_can_be_typed_with_its_leading_slash(b: Browser, s: PageHost) -> None:
     key_page(b, s, "")
     b.click("New key")
     b.keys("/typed/key")
@@ -327,7 +329,7 @@ def a_new_key_can_be_typed_with_its_leading_slash(b: Browser, s: Server) -> None
 
 
 @test(limit=120)
-def an_edit_can_be_searched_and_is_not_lost_by_a_reload(b: Browser, s: Server) -> None:
+def an_edit_can_be_searched_and_is_not_lost_by_a_reload(b: Browser, s: PageHost) -> None:
     asks = "return !dispatchEvent(new Event('beforeunload', { cancelable: true }))"
     s.put("/app/long ", "".join("option_%d = 1\n" % n for n in range(300)))
     key_page(b, s, "/app/long%20")

@@ -16,6 +16,7 @@ import threading
 from harness import remote, rig, tap
 from harness.browser import Browser
 from harness.joined import machines
+from harness.member import standalone
 from harness.ports import free_ports
 from harness.tap import expect, expect_equal, test
 from harness.ui_command import KEY, Command
@@ -136,7 +137,7 @@ def a_folder_goes_back_to_a_local_time_and_names_who_changed_it(base):
 @test(limit=60)
 def only_the_caller_can_use_the_link_and_only_once(base):
     rig.need_root("becoming another user")
-    with contextlib.closing(remote.Server(base=base)) as server:
+    with contextlib.closing(standalone(base=base)) as server:
         server.start()
         remote.run("--endpoints", server.endpoint, "put", "/conf", "1")
         ui = Command("--endpoints", server.endpoint, environment=dict(os.environ, SUDO_UID="1234"))
@@ -163,7 +164,7 @@ def only_the_caller_can_use_the_link_and_only_once(base):
 
 @test(limit=60)
 def a_link_expires_and_has_the_rights_of_its_user(base):
-    with contextlib.closing(remote.Server(base=base, arguments=["--bcrypt-cost=4"])) as server:
+    with contextlib.closing(standalone(base=base, arguments=["--bcrypt-cost=4"])) as server:
         server.start()
         where = ["--endpoints", server.endpoint]
         ui = Command(*where, "--ttl=1s")

@@ -2,6 +2,8 @@
 # test: "real ui_live" tier=ci seconds=600
 """Each view of the web page follows the cluster or says that it is old, and agrees with the commands."""
 
+from __future__ import annotations
+
 import contextlib
 import fcntl
 import json
@@ -14,11 +16,11 @@ import threading
 import time
 from collections.abc import Iterator
 
-from harness import deployed, h2, remote, rig, tap, trial_examples
+from harness import cluster, deployed, h2, remote, rig, tap, trial_examples
 from harness.browser import ENTER, Browser
 from harness.change_examples import shell
 from harness.joined import machines
-from harness.page import SLOW_BROWSER, Rig, Server, coded, key_page, mounted, put_many, rows
+from harness.page import SLOW_BROWSER, PageHost, Rig, coded, key_page, mounted, put_many, rows
 from harness.ports import free_ports
 from harness.shares import Share
 from harness.tap import expect, expect_equal, test
@@ -29,23 +31,20 @@ HIDE = """Object.defineProperty(document, 'hidden', { value: arguments[0], confi
 
 
 @contextlib.contextmanager
-def three_members(*flags: str) -> Iterator[list[Server]]:
+def three_members(*flags: str) -> Iterator[list[PageHost]]:
     ports = free_ports(6)
     urls = ["http://127.0.0.1:%d" % port for port in ports]
     initial = ",".join("n%d=%s" % (n + 1, urls[n]) for n in range(3))
     with contextlib.ExitStack() as stack:
-        members = [stack.enter_context(contextlib.closing(Server(
+        members = [stack.enter_context(contextlib.closing(PageHost(
             rig.directory(), "--name=n%d" % (n + 1), "--listen-peer-urls=" + urls[n], "--initial-advertise-peer-urls=" + urls[n],
             "--listen-client-urls=" + urls[n + 3], "--initial-cluster=" + initial, *flags, start=False))) for n in range(3)]
         start_all(members)
         yield members
 
 
-def start_all(members: list[Server]) -> None:
-    for member in members:
-        member.spawn()
-    for member in members:
-        member.wait_ready()
+def start_all(members: list[PageHost]) -> None:
+    cluster.start_together(members)
 
 
 @contextlib.contextmanager
@@ -66,7 +65,7 @@ def proxy(port: int) -> Iterator[str]:
         yield "http://127.0.0.1:%d/keelfs/ui/" % listener.getsockname()[1]
 
 
-def add_users(s: Server, prefix: str = "/") -> None:
+def add_users(s: PageHost, prefix: str = "/") -> None:
     for name in ("root", "app"):
         s.ask("auth/role/add", name=name)
         s.ask("auth/user/add", name=name, password="pw")
@@ -76,11 +75,11 @@ def add_users(s: Server, prefix: str = "/") -> None:
     s.ask("auth/enable")
 
 
-def log_in(s: Server, name: str) -> str:
+def log_in(s: PageHost, name: str) -> str:
     return str(s.ask("auth/authenticate", name=name, password="pw")["token"])
 
 
-def as_root(s: Server, *words: str) -> None:
+def as_root(s: PageHost, *words: str) -> None:
     remote.run("--endpoints", s.url, "--user=root:pw", *words, check=True)
 
 
@@ -91,7 +90,7 @@ def sign_in(b: Browser, password: str = "pw") -> None:
     b.press(ENTER)
 
 
-def read_status(s: Server, token: str) -> int:
+def read_status(s: PageHost, token: str) -> int:
     return s.http("POST", "/v3/kv/range", json.dumps({"key": coded("/a")}), Authorization=token)[0]
 
 
@@ -105,7 +104,7 @@ def recovers(b: Browser, *texts: str) -> None:
 
 
 @test(limit=120)
-def signing_out_revokes_one_token_on_all_members(b: Browser, s: Server) -> None:
+def signing_out_revokes_one_token_on_all_members(b: Browser, s: PageHost) -> None:
     with three_members() as members:
         add_users(members[0])
         token, other = log_in(members[0], "app"), log_in(members[0], "app")
@@ -122,14 +121,14 @@ def signing_out_revokes_one_token_on_all_members(b: Browser, s: Server) -> None:
             expect_equal(read_status(member, token), 401, "the revoked token")
 
 
-def listed_locks(s: Server, *flags: str) -> list[tuple[str, bool]]:
+def listed_locks(s: PageHost, *flags: str) -> list[tuple[str, bool]]:
     listed = json.loads(remote.run("--endpoints", s.url, *flags, "locks", "-w", "json", check=True).stdout)["locks"]
     return [(claim["lease"], claim["state"] == "holds") for claim in listed]
 
 
 @test(limit=60)
-def nested_locks_are_listed_as_they_are_granted(b: Browser, s: Server) -> None:
-    with contextlib.closing(Server(rig.directory())) as own:
+def nested_locks_are_listed_as_they_are_granted(b: Browser, s: PageHost) -> None:
+    with contextlib.closing(PageHost(rig.directory())) as own:
         for number, name in enumerate(("/j/db/vacuum", "/j/db", "/j/db-x", "/app", "/app/migrate", "/app"), 1):
             own.ask("lease/grant", TTL=600, ID=number)
             own.ask("kv/put", key=coded("%s/%d" % (name, number)), lease=number)
@@ -146,7 +145,7 @@ def nested_locks_are_listed_as_they_are_granted(b: Browser, s: Server) -> None:
 
 
 @test(limit=60)
-def the_locks_name_nothing_that_the_user_may_not_read(b: Browser, s: Server) -> None:
+def the_locks_name_nothing_that_the_user_may_not_read(b: Browser, s: PageHost) -> None:
     def names(**permission: str) -> list[tuple[str, bool]]:
         body = json.dumps({"name": "app", "perm": {"permType": "READ", **permission}})
         expect_equal(own.http("POST", "/v3/auth/role/grant", body, Authorization=log_in(own, "root"))[0], 200)
@@ -167,8 +166,8 @@ def the_locks_name_nothing_that_the_user_may_not_read(b: Browser, s: Server) -> 
 
 
 @test(limit=120)
-def a_view_of_the_locks_does_not_ask_the_leader_for_each_lease(b: Browser, s: Server) -> None:
-    def is_leader(member: Server) -> bool:
+def a_view_of_the_locks_does_not_ask_the_leader_for_each_lease(b: Browser, s: PageHost) -> None:
+    def is_leader(member: PageHost) -> bool:
         status = member.ask("maintenance/status")
         return bool(status["leader"] == status["header"]["member_id"])
 
@@ -192,8 +191,8 @@ def a_view_of_the_locks_does_not_ask_the_leader_for_each_lease(b: Browser, s: Se
 
 
 @test(limit=60)
-def at_most_eight_views_of_the_locks_run_at_once(b: Browser, s: Server) -> None:
-    with contextlib.closing(Server(rig.directory())) as own, contextlib.closing(h2.Connection(own.port).greet()) as connection:
+def at_most_eight_views_of_the_locks_run_at_once(b: Browser, s: PageHost) -> None:
+    with contextlib.closing(PageHost(rig.directory())) as own, contextlib.closing(h2.Connection(own.port).greet()) as connection:
         own.ask("lease/grant", TTL=600, ID=7)
         own.ask("kv/put", key=coded("/job/7"), lease=7)
         for streams in range(1, 41, 2), range(41, 81, 2):  # the second round finds the room that the first has freed
@@ -209,10 +208,10 @@ def at_most_eight_views_of_the_locks_run_at_once(b: Browser, s: Server) -> None:
 
 
 @test(limit=60)
-def a_view_omits_lock_records_that_would_fill_the_memory(b: Browser, s: Server) -> None:
+def a_view_omits_lock_records_that_would_fill_the_memory(b: Browser, s: PageHost) -> None:
     name = "/" + "n" * 30000
     record = "member 1\n" + "".join("has flock read 1 0 0 %x 0\n" % pid for pid in range(1, 1201)) + "name " + name
-    with contextlib.closing(Server(rig.directory())) as own:
+    with contextlib.closing(PageHost(rig.directory())) as own:
         own.ask("lease/grant", TTL=600, ID=7)
         own.ask("kv/put", key=coded("\0keelfs/locks/%016x/%016x" % (1, 7)), value=coded(record), lease=7)
         own.ask("lease/grant", TTL=600, ID=8)
@@ -226,9 +225,9 @@ def a_view_omits_lock_records_that_would_fill_the_memory(b: Browser, s: Server) 
 
 
 @test(limit=60)
-def the_access_log_has_the_range_of_a_view(b: Browser, s: Server) -> None:
+def the_access_log_has_the_range_of_a_view(b: Browser, s: PageHost) -> None:
     log = rig.directory() + "/access"
-    with contextlib.closing(Server(rig.directory(), "--access-log", log)) as own:
+    with contextlib.closing(PageHost(rig.directory(), "--access-log", log)) as own:
         own.ask("page/view")
         own.ask("page/view", service="web")
         own.process.terminate()
@@ -239,12 +238,12 @@ def the_access_log_has_the_range_of_a_view(b: Browser, s: Server) -> None:
 
 
 @test(limit=60)
-def a_later_stable_release_supersedes_a_failed_deployment(b: Browser, s: Server) -> None:
+def a_later_stable_release_supersedes_a_failed_deployment(b: Browser, s: PageHost) -> None:
     def is_shown() -> list[bool]:
         status = remote.run("--endpoints", own.url, "deploy", "web", "--status")
         return ["the reload says no" in text for text in (own.ask("page/view", service="web")["json"], status.stdout)]
 
-    with contextlib.closing(Server(rig.directory())) as own:
+    with contextlib.closing(PageHost(rig.directory())) as own:
         own.put("/deploy/web/stable", "ab" * 32 + "\n")
         own.put("/deploy/web/attempt", "attempt: %s\nrelease: %s\nerror: the reload says no\n" % ("0" * 16, "cd" * 32))
         expect_equal(is_shown(), [True, True], "the failure")
@@ -253,8 +252,8 @@ def a_later_stable_release_supersedes_a_failed_deployment(b: Browser, s: Server)
 
 
 @test(limit=120)
-def an_undone_deployment_is_no_failed_one(b: Browser, s: Server) -> None:
-    with deployed.Site(rig.directory()) as site:
+def an_undone_deployment_is_no_failed_one(b: Browser, s: PageHost) -> None:
+    with deployed.Deployment(rig.directory()) as site:
         def run(*words: str) -> str:
             return str(remote.run("--endpoints", site.endpoints, *words, check=True).stdout)
 
@@ -269,12 +268,12 @@ def an_undone_deployment_is_no_failed_one(b: Browser, s: Server) -> None:
 
 
 @test(limit=180, soak=SLOW_BROWSER)
-def signing_out_ends_every_tab(b: Browser, s: Server) -> None:
+def signing_out_ends_every_tab(b: Browser, s: PageHost) -> None:
     secret = rig.directory() + "/secret"
     with open(secret, "w") as file:
         file.write("s" * 32)
     for flags, status in (((), 401), (("--auth-token=jwt,sign-method=HS256,priv-key=" + secret,), 200)):
-        with contextlib.closing(Server(rig.directory(), *flags)) as own:
+        with contextlib.closing(PageHost(rig.directory(), *flags)) as own:
             own.put("/a", "private")
             add_users(own)
             key_page(b, own, "/a")
@@ -291,8 +290,8 @@ def signing_out_ends_every_tab(b: Browser, s: Server) -> None:
 
 
 @test(limit=180, soak=SLOW_BROWSER)
-def a_key_follows_after_a_new_sign_in_and_during_a_comparison(b: Browser, s: Server) -> None:
-    with contextlib.closing(Server(rig.directory(), "--auth-token-ttl=5")) as own:
+def a_key_follows_after_a_new_sign_in_and_during_a_comparison(b: Browser, s: PageHost) -> None:
+    with contextlib.closing(PageHost(rig.directory(), "--auth-token-ttl=5")) as own:
         first = own.put("/a", "first")
         own.put("/a", "second")
         add_users(own)
@@ -323,7 +322,7 @@ def a_key_follows_after_a_new_sign_in_and_during_a_comparison(b: Browser, s: Ser
 
 
 @test(limit=400, soak=SLOW_BROWSER)
-def every_view_is_marked_and_recovers_behind_a_proxy(b: Browser, s: Server) -> None:
+def every_view_is_marked_and_recovers_behind_a_proxy(b: Browser, s: PageHost) -> None:
     with three_members() as members, proxy(members[0].port) as page:
         n1 = members[0]
         n1.put("/first", "")
@@ -344,7 +343,7 @@ def every_view_is_marked_and_recovers_behind_a_proxy(b: Browser, s: Server) -> N
 
 
 @test(limit=300, soak=SLOW_BROWSER)
-def the_link_names_its_member_outlives_a_hidden_tab_and_ends_visibly(b: Browser, s: Server) -> None:
+def the_link_names_its_member_outlives_a_hidden_tab_and_ends_visibly(b: Browser, s: PageHost) -> None:
     with three_members() as members:
         flags = "--endpoints", ",".join(m.url for m in members), "--port=%d" % free_ports(1)[0]
         with contextlib.closing(Command(*flags, "--ttl=%ds" % (15 * tap.SLOW))) as ui:
@@ -373,7 +372,7 @@ def the_link_names_its_member_outlives_a_hidden_tab_and_ends_visibly(b: Browser,
 
 
 @test(limit=180, soak=SLOW_BROWSER)
-def hidden_tabs_of_a_link_leave_connections_to_the_visible_one(b: Browser, s: Server) -> None:
+def hidden_tabs_of_a_link_leave_connections_to_the_visible_one(b: Browser, s: PageHost) -> None:
     s.put("/tabs/first", "")
     with contextlib.closing(Command("--endpoints", s.url)) as ui:
         b.open(ui.link)
@@ -393,7 +392,7 @@ def hidden_tabs_of_a_link_leave_connections_to_the_visible_one(b: Browser, s: Se
 
 
 @test(limit=180, soak=SLOW_BROWSER)
-def a_busy_folder_is_counted_once_a_second(b: Browser, s: Server) -> None:
+def a_busy_folder_is_counted_once_a_second(b: Browser, s: PageHost) -> None:
     s.put("/busy/0", "")
     b.open(s.url + "/ui/#/folder//busy/")
     b.sees("1 key,")
@@ -407,8 +406,8 @@ def a_busy_folder_is_counted_once_a_second(b: Browser, s: Server) -> None:
 
 
 @test(limit=180, soak=SLOW_BROWSER)
-def locks_follow_their_holders_beside_many_leases(b: Browser, s: Server) -> None:
-    with contextlib.closing(Server(rig.directory())) as own:
+def locks_follow_their_holders_beside_many_leases(b: Browser, s: PageHost) -> None:
+    with contextlib.closing(PageHost(rig.directory())) as own:
         for number in range(1, 124):
             own.ask("lease/grant", TTL=600 + number, ID=number)
             own.ask("kv/put", key=coded("/job/%x" % number if number > 120 else "/ttl/f%d" % number), value=coded("m%d" % number),
@@ -424,7 +423,7 @@ def locks_follow_their_holders_beside_many_leases(b: Browser, s: Server) -> None
 
 
 @test(limit=180, soak=SLOW_BROWSER)
-def file_locks_follow_a_killed_holder_and_a_rename_and_nested_locks_wait(b: Browser, s: Server) -> None:
+def file_locks_follow_a_killed_holder_and_a_rename_and_nested_locks_wait(b: Browser, s: PageHost) -> None:
     def shows(*wanted: str) -> None:
         tap.wait_until(lambda: rows(b, "[aria-label='Locks and elections'] tbody tr") == list(wanted), 15, str(wanted), 0.2)
 
@@ -434,7 +433,7 @@ def file_locks_follow_a_killed_holder_and_a_rename_and_nested_locks_wait(b: Brow
         return process, "process %d on default (exclusive flock)" % process.pid
 
     rig.need_fuse()
-    with contextlib.closing(Server(rig.directory(), mounts=("a", "b"))) as own, contextlib.ExitStack() as stack:
+    with contextlib.closing(PageHost(rig.directory(), mounts=("a", "b"))) as own, contextlib.ExitStack() as stack:
         b.open(own.url + "/ui/#/leases")
         b.sees("No locks are held")
         holder, first = lock(own.mounts[0])
@@ -463,8 +462,8 @@ def report(machine, text: str) -> None:
 
 
 @test(limit=300, soak=SLOW_BROWSER)
-def a_failed_deployment_stays_visible(b: Browser, s: Server) -> None:
-    with deployed.Site(rig.directory()) as site:
+def a_failed_deployment_stays_visible(b: Browser, s: PageHost) -> None:
+    with deployed.Deployment(rig.directory()) as site:
         site.start("web")
         site.deploy("good")
         b.open(site.endpoints + "/ui/#/deploys")
@@ -480,7 +479,7 @@ def a_failed_deployment_stays_visible(b: Browser, s: Server) -> None:
 
 
 @test(limit=400, soak=SLOW_BROWSER)
-def agents_and_shares_have_the_state_that_their_machines_report(b: Browser, s: Server) -> None:
+def agents_and_shares_have_the_state_that_their_machines_report(b: Browser, s: PageHost) -> None:
     n1, n2, n3 = ms = machines("n1", "n2", "n3")
     for m in ms:
         report(m, "app,agent,running nginx,share,running")
@@ -515,7 +514,7 @@ def agents_and_shares_have_the_state_that_their_machines_report(b: Browser, s: S
 
 
 @test(limit=400, soak=SLOW_BROWSER)
-def a_share_has_its_paths_and_names_the_files_that_differ(b: Browser, s: Server) -> None:
+def a_share_has_its_paths_and_names_the_files_that_differ(b: Browser, s: PageHost) -> None:
     def machine(name: str) -> Share:
         shell("mkdir -p {0}/web/keys {0}/more; chmod 700 {0}/web/keys; cd {0};"
               "echo 0 | tee web/conf 'web/a b' web/keys/secret more/other".format(name), base)
@@ -557,7 +556,7 @@ def a_share_has_its_paths_and_names_the_files_that_differ(b: Browser, s: Server)
 
 
 @test(limit=180, soak=SLOW_BROWSER)
-def a_redraw_keeps_the_focus_and_folders_are_what_they_seem(b: Browser, s: Server) -> None:
+def a_redraw_keeps_the_focus_and_folders_are_what_they_seem(b: Browser, s: PageHost) -> None:
     with mounted() as own:
         put_many(own, ["/d/%03d" % n for n in range(120)])
         b.open(own.url + "/ui/#/folder//d/")

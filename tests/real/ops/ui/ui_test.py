@@ -2,6 +2,8 @@
 # test: "real ui" tier=ci seconds=600
 """The web page at /ui/, used in Chromium as an administrator uses it."""
 
+from __future__ import annotations
+
 import base64
 import contextlib
 import json
@@ -11,9 +13,9 @@ import re
 import stat
 import subprocess
 
-from harness import ROOT, rig, served, tap
+from harness import ROOT, cluster, rig, tap
 from harness.browser import CONTROL, END, ENTER, Browser
-from harness.page import SLOW_BROWSER, Rig, Server, coded, compare_folder, key_page, put_many, rows
+from harness.page import SLOW_BROWSER, PageHost, Rig, coded, compare_folder, key_page, put_many, rows
 from harness.ports import free_ports
 from harness.tap import expect, expect_equal, test
 
@@ -26,14 +28,14 @@ def search(b: Browser, text: str) -> None:
     b.press(ENTER)
 
 
-def put_file(s: Server, key: str, value: str, mode: int) -> int:
+def put_file(s: PageHost, key: str, value: str, mode: int) -> int:
     """Writes a key with an attribute record (docs/internals/FORMATS.md). The mode is a varint of two bytes."""
     record = bytes([1, 2, 2, mode & 127 | 128, mode >> 7])
     return int(s.ask("kv/put", key=coded(key), value=coded(value), set_attrs=True, attrs=coded(record))["header"]["revision"])
 
 
 @test(limit=120)
-def the_tree_leads_to_a_value(b: Browser, s: Server) -> None:
+def the_tree_leads_to_a_value(b: Browser, s: PageHost) -> None:
     s.put("/config/", "")  # as a mount does
     s.put("/config/app/timeout", "thirty seconds")
     s.put("/config/retries", "5")
@@ -52,8 +54,8 @@ def the_tree_leads_to_a_value(b: Browser, s: Server) -> None:
 
 
 @test(limit=120, soak=SLOW_BROWSER)
-def changes_omit_the_reports_of_agents(b: Browser, s: Server) -> None:
-    own = Server(rig.directory())
+def changes_omit_the_reports_of_agents(b: Browser, s: PageHost) -> None:
+    own = PageHost(rig.directory())
     with contextlib.closing(own):
         own.put("/deploy/web/stable", "1")
         put_many(own, ["/deploy/web/machines/m%d" % n for n in range(1100)])
@@ -67,8 +69,8 @@ def changes_omit_the_reports_of_agents(b: Browser, s: Server) -> None:
 
 
 @test(limit=120, soak=SLOW_BROWSER)
-def a_member_that_is_down_is_named_in_every_view(b: Browser, s: Server) -> None:
-    with served.Running(served.members_of(rig.directory(), 3)) as (n1, _, n3):
+def a_member_that_is_down_is_named_in_every_view(b: Browser, s: PageHost) -> None:
+    with cluster.running(cluster.members_of(rig.directory(), 3)) as (n1, _, n3):
         b.open(n1.url + "/ui/")
         n3.kill()
         for view in ("Keys", "Changes", "Locks", "Deploys"):
@@ -81,8 +83,8 @@ def a_member_that_is_down_is_named_in_every_view(b: Browser, s: Server) -> None:
 
 
 @test(limit=120)
-def deployments_show_releases_and_reports_as_text(b: Browser, s: Server) -> None:
-    own = Server(rig.directory())
+def deployments_show_releases_and_reports_as_text(b: Browser, s: PageHost) -> None:
+    own = PageHost(rig.directory())
     with contextlib.closing(own):
         b.open(own.url + "/ui/#/deploys")
         b.sees("There are no deployments")
@@ -111,7 +113,7 @@ def deployments_show_releases_and_reports_as_text(b: Browser, s: Server) -> None
 
 
 @test(limit=120, soak=SLOW_BROWSER)
-def the_tree_obeys_the_keyboard(b: Browser, s: Server) -> None:
+def the_tree_obeys_the_keyboard(b: Browser, s: PageHost) -> None:
     s.put("/keyboard/a", "typed")
     b.open("about:blank")
     b.open(s.url + "/ui/#/folder//keyboard/")
@@ -123,7 +125,7 @@ def the_tree_obeys_the_keyboard(b: Browser, s: Server) -> None:
 
 
 @test(limit=120, soak=SLOW_BROWSER)
-def the_tree_misses_no_change_while_it_is_read(b: Browser, s: Server) -> None:
+def the_tree_misses_no_change_while_it_is_read(b: Browser, s: PageHost) -> None:
     s.put("/slow/first", "")
     b.open("about:blank")
     b.open(s.url + "/ui/#/changes")
@@ -157,7 +159,7 @@ def the_tree_misses_no_change_while_it_is_read(b: Browser, s: Server) -> None:
 
 
 @test(limit=120, soak=SLOW_BROWSER)
-def folders_of_many_keys_come_in_pages(b: Browser, s: Server) -> None:
+def folders_of_many_keys_come_in_pages(b: Browser, s: PageHost) -> None:
     names = ["/many/%04d/%d" % (n // 5, n % 5) for n in range(2200)]
     put_many(s, names)
     answer = s.ask("kv/range", key=coded("/many/"), range_end=coded("/many0"), keys_only=True, extended=True)
@@ -175,7 +177,7 @@ def folders_of_many_keys_come_in_pages(b: Browser, s: Server) -> None:
 
 
 @test(limit=120)
-def an_edit_is_saved_and_no_other_is_lost(b: Browser, s: Server) -> None:
+def an_edit_is_saved_and_no_other_is_lost(b: Browser, s: PageHost) -> None:
     s.put("/edit", "one")
     key_page(b, s, "/edit")
     b.click("Edit")
@@ -198,7 +200,7 @@ def an_edit_is_saved_and_no_other_is_lost(b: Browser, s: Server) -> None:
 
 
 @test(limit=120)
-def a_late_response_does_not_close_the_editor(b: Browser, s: Server) -> None:
+def a_late_response_does_not_close_the_editor(b: Browser, s: PageHost) -> None:
     s.put("/late", "one")
     key_page(b, s, "/late")
     b.sees("No older revisions.")
@@ -221,7 +223,7 @@ def a_late_response_does_not_close_the_editor(b: Browser, s: Server) -> None:
 
 
 @test(limit=120)
-def broken_json_and_yaml_are_saved_only_after_a_warning(b: Browser, s: Server) -> None:
+def broken_json_and_yaml_are_saved_only_after_a_warning(b: Browser, s: PageHost) -> None:
     b.log("browser")
     for key, language, good, broken in (("/syntax/a.json", "JSON", '{"a": 1}', '{"a": 1,}'),
                                         ("/syntax/a.yml", "YAML", "a: !include b\n---\nc: !Sub [d]\n", "a: [b")):
@@ -247,7 +249,7 @@ def broken_json_and_yaml_are_saved_only_after_a_warning(b: Browser, s: Server) -
 
 
 @test(limit=120, soak=SLOW_BROWSER)
-def json_is_checked_in_a_new_key_and_without_a_suffix(b: Browser, s: Server) -> None:
+def json_is_checked_in_a_new_key_and_without_a_suffix(b: Browser, s: PageHost) -> None:
     s.put("/syntax/service", '{"port": 80}')
     key_page(b, s, "/syntax/service")
     b.click("Edit")
@@ -266,7 +268,7 @@ def json_is_checked_in_a_new_key_and_without_a_suffix(b: Browser, s: Server) -> 
 
 
 @test(limit=120, soak=SLOW_BROWSER)
-def an_edit_keeps_the_line_endings(b: Browser, s: Server) -> None:
+def an_edit_keeps_the_line_endings(b: Browser, s: PageHost) -> None:
     for n, (stored, added) in enumerate((("a\nb", "\nc"), ("a\r\nb\r\n", "\r\nc"), ("a\r\nb", "\r\nc"),
                                          ("a\rb", "\rc"), ("\ufeffa\r\nb\rc\n\u2028\td \n", "\nc"))):
         s.put("/endings/%d" % n, stored)
@@ -280,7 +282,7 @@ def an_edit_keeps_the_line_endings(b: Browser, s: Server) -> None:
 
 
 @test(limit=120, soak=SLOW_BROWSER)
-def json_may_begin_with_a_byte_order_mark(b: Browser, s: Server) -> None:
+def json_may_begin_with_a_byte_order_mark(b: Browser, s: PageHost) -> None:
     s.put("/marked.json", "\ufeff{}")
     key_page(b, s, "/marked.json")
     b.click("Edit")
@@ -291,7 +293,7 @@ def json_may_begin_with_a_byte_order_mark(b: Browser, s: Server) -> None:
 
 
 @test(limit=120)
-def a_private_file_is_hidden_until_a_click(b: Browser, s: Server) -> None:
+def a_private_file_is_hidden_until_a_click(b: Browser, s: PageHost) -> None:
     def is_on_page(text: str) -> bool:
         return text in b.js("return document.body.textContent")
 
@@ -314,10 +316,10 @@ def a_private_file_is_hidden_until_a_click(b: Browser, s: Server) -> None:
 
 
 @test(limit=240, soak=SLOW_BROWSER)
-def modes_owners_and_links_are_shown_and_survive_an_edit(b: Browser, s: Server) -> None:
+def modes_owners_and_links_are_shown_and_survive_an_edit(b: Browser, s: PageHost) -> None:
     rig.need_fuse()
     rig.need_root("chown")
-    with contextlib.closing(Server(rig.directory(), mounts=("m",))) as own:
+    with contextlib.closing(PageHost(rig.directory(), mounts=("m",))) as own:
         folder = own.mounts[0] + "/etc"
         os.mkdir(folder, 0o750)
         with open(folder + "/conf", "w") as file:
@@ -367,8 +369,8 @@ def modes_owners_and_links_are_shown_and_survive_an_edit(b: Browser, s: Server) 
 
 
 @test(limit=120, soak=SLOW_BROWSER)
-def a_leader_is_named_by_its_machine(b: Browser, s: Server) -> None:
-    with contextlib.closing(Server(rig.directory())) as own:
+def a_leader_is_named_by_its_machine(b: Browser, s: PageHost) -> None:
+    with contextlib.closing(PageHost(rig.directory())) as own:
         own.put("/leaders/db/", "")
         with subprocess.Popen([rig.keelfs(), "--endpoints", own.url, "lock", "--fence", "--ttl=1h", "/leaders/db", "--",
                                "sh", "-c", "echo; cat"], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as leader:
@@ -378,10 +380,10 @@ def a_leader_is_named_by_its_machine(b: Browser, s: Server) -> None:
 
 
 @test(limit=120, soak=SLOW_BROWSER)
-def a_file_lock_is_one_row(b: Browser, s: Server) -> None:
+def a_file_lock_is_one_row(b: Browser, s: PageHost) -> None:
     rig.need_fuse()
     rig.need_program("flock")
-    with contextlib.closing(Server(rig.directory(), mounts=("a", "b"))) as own:
+    with contextlib.closing(PageHost(rig.directory(), mounts=("a", "b"))) as own:
         own.put("/job", "")
         lockers = []
 
@@ -404,7 +406,7 @@ def a_file_lock_is_one_row(b: Browser, s: Server) -> None:
 
 
 @test(limit=120)
-def a_scan_returns_each_match_once(b: Browser, s: Server) -> None:
+def a_scan_returns_each_match_once(b: Browser, s: PageHost) -> None:
     names = ["/scan/%04d/%s" % (n, "Needle" if n % 7 == 0 else "hay") for n in range(4500)]
     put_many(s, names)
     for text, limit in (("nEEdle", 100), ("", 2048), ("9/h", 0), ("absent", 1)):
@@ -419,8 +421,8 @@ def a_scan_returns_each_match_once(b: Browser, s: Server) -> None:
 
 
 @test(limit=300, soak=SLOW_BROWSER)
-def search_finds_any_part_of_a_name(b: Browser, s: Server) -> None:
-    with contextlib.closing(Server(rig.directory())) as own:
+def search_finds_any_part_of_a_name(b: Browser, s: PageHost) -> None:
+    with contextlib.closing(PageHost(rig.directory())) as own:
         put_many(own, ["/hosts/%05d/%s" % (n, "a" if n % 500 else "rare") for n in range(70000)] + ["/z/my-Nginx.conf"])
         part = own.ask("kv/range", key=coded("/"), range_end=coded("0"), scan=True, key_contains=coded("nginx"))
         expect(int(part["count"]) < 70000 and "next_key" in part, "one request examined every key")
@@ -438,8 +440,8 @@ def search_finds_any_part_of_a_name(b: Browser, s: Server) -> None:
 
 
 @test(limit=120, soak=SLOW_BROWSER)
-def changes_are_filtered_by_prefix(b: Browser, s: Server) -> None:
-    with contextlib.closing(Server(rig.directory())) as own:
+def changes_are_filtered_by_prefix(b: Browser, s: PageHost) -> None:
+    with contextlib.closing(PageHost(rig.directory())) as own:
         own.put("/wanted/old", "")
         for _ in range(510):
             own.put("/noise", "")
@@ -461,8 +463,8 @@ def changes_are_filtered_by_prefix(b: Browser, s: Server) -> None:
 
 
 @test(limit=180, soak=SLOW_BROWSER)
-def authors_are_shown_to_readers_and_filter_changes(b: Browser, s: Server) -> None:
-    with contextlib.closing(Server(rig.directory())) as own:
+def authors_are_shown_to_readers_and_filter_changes(b: Browser, s: PageHost) -> None:
+    with contextlib.closing(PageHost(rig.directory())) as own:
         own.put("/app/a", "")
         for name in ("root", "al", "alice", "<img>"):
             own.ask("auth/role/add", name=name)
@@ -498,8 +500,8 @@ def authors_are_shown_to_readers_and_filter_changes(b: Browser, s: Server) -> No
 
 
 @test(limit=120, soak=SLOW_BROWSER)
-def a_store_near_its_quota_gets_a_warning(b: Browser, s: Server) -> None:
-    with contextlib.closing(Server(rig.directory(), "--quota-backend-bytes=%d" % (16 << 20), "--history-budget=off")) as own:
+def a_store_near_its_quota_gets_a_warning(b: Browser, s: PageHost) -> None:
+    with contextlib.closing(PageHost(rig.directory(), "--quota-backend-bytes=%d" % (16 << 20), "--history-budget=off")) as own:
         b.open(own.url + "/ui/")
         b.sees("No keys")
         expect("Quota warning" not in b.text(), "a warning about an empty store")
@@ -509,7 +511,7 @@ def a_store_near_its_quota_gets_a_warning(b: Browser, s: Server) -> None:
 
 
 @test(limit=120, soak=SLOW_BROWSER, needs=["openssl"])
-def an_expiring_certificate_gets_a_warning(b: Browser, s: Server) -> None:
+def an_expiring_certificate_gets_a_warning(b: Browser, s: PageHost) -> None:
     base = rig.directory()
     key, request, cert = base + "/key", base + "/request", base + "/cert"
     subprocess.run(["openssl", "req", "-new", "-newkey", "ed25519", "-nodes", "-subj", "/CN=old", "-keyout", key,
@@ -517,22 +519,19 @@ def an_expiring_certificate_gets_a_warning(b: Browser, s: Server) -> None:
     subprocess.run(["openssl", "x509", "-req", "-in", request, "-key", key, "-days", "0", "-out", cert],
                    check=True, capture_output=True)
     urls = "https://127.0.0.1:0,http://127.0.0.1:0"
-    with contextlib.closing(Server(base, "--listen-client-urls", urls, "--cert-file", cert, "--key-file", key)) as own:
+    with contextlib.closing(PageHost(base, "--listen-client-urls", urls, "--cert-file", cert, "--key-file", key)) as own:
         b.open(own.url + "/ui/")
         b.sees("Warning: the certificate 'CN=old'", "renew it", limit=20)
 
 
 @test(limit=180, soak=SLOW_BROWSER)
-def without_a_quorum_the_replica_is_shown(b: Browser, s: Server) -> None:
+def without_a_quorum_the_replica_is_shown(b: Browser, s: PageHost) -> None:
     urls = ["http://127.0.0.1:%d" % port for port in free_ports(2)]
     with contextlib.ExitStack() as stack:
-        own, other = members = [stack.enter_context(contextlib.closing(Server(
+        own, other = members = [stack.enter_context(contextlib.closing(PageHost(
             rig.directory(), "--name=n%d" % n, "--listen-peer-urls=" + url, "--initial-advertise-peer-urls=" + url,
             "--initial-cluster=n0=%s,n1=%s" % tuple(urls), start=False))) for n, url in enumerate(urls)]
-        for member in members:
-            member.spawn()
-        for member in members:
-            member.wait_ready()
+        cluster.start_together(members)
         own.put("/app/a", "replicated")
         for name in ("root", "writer"):
             own.ask("auth/role/add", name=name)
@@ -568,7 +567,7 @@ def without_a_quorum_the_replica_is_shown(b: Browser, s: Server) -> None:
 
 
 @test(limit=120, soak=SLOW_BROWSER)
-def what_was_typed_stays_while_another_key_is_looked_at(b: Browser, s: Server) -> None:
+def what_was_typed_stays_while_another_key_is_looked_at(b: Browser, s: PageHost) -> None:
     s.put("/typed/a", "one")
     s.put("/typed/b", "another")
     key_page(b, s, "/typed/a")
@@ -592,7 +591,7 @@ def what_was_typed_stays_while_another_key_is_looked_at(b: Browser, s: Server) -
 
 
 @test(limit=120, soak=SLOW_BROWSER)
-def a_value_goes_back_and_a_deleted_one_returns(b: Browser, s: Server) -> None:
+def a_value_goes_back_and_a_deleted_one_returns(b: Browser, s: PageHost) -> None:
     first = s.put("/past/a", "a good value\nthe same")
     s.put("/past/a", "a bad value\nthe same")
     key_page(b, s, "/past/a")
@@ -613,7 +612,7 @@ def a_value_goes_back_and_a_deleted_one_returns(b: Browser, s: Server) -> None:
 
 
 @test(limit=120)
-def going_back_restores_modes_and_directories(b: Browser, s: Server) -> None:
+def going_back_restores_modes_and_directories(b: Browser, s: PageHost) -> None:
     """Records as docs/internals/FORMATS.md has them: inode number, mode, owner."""
     number, private, open_to_all = b"\x01\x01\x63", b"\x02\x02\xc0\x03\x03\x01\x07", b"\x02\x02\xed\x03"
 
@@ -655,7 +654,7 @@ def going_back_restores_modes_and_directories(b: Browser, s: Server) -> None:
 
 
 @test(limit=120, soak=SLOW_BROWSER)
-def a_folder_is_compared_with_its_past(b: Browser, s: Server) -> None:
+def a_folder_is_compared_with_its_past(b: Browser, s: PageHost) -> None:
     s.put("/folder/kept", "1")
     s.put("/folder/gone", "text that was lost")
     before = s.put("/folder/other", "old")
@@ -674,7 +673,7 @@ def a_folder_is_compared_with_its_past(b: Browser, s: Server) -> None:
 
 
 @test(limit=120)
-def a_folder_is_restored_in_one_revision(b: Browser, s: Server) -> None:
+def a_folder_is_restored_in_one_revision(b: Browser, s: PageHost) -> None:
     def state() -> dict[str, tuple[str, str]]:
         found = s.ask("kv/range", key=coded("/undo/"), range_end=coded("/undo0"), extended=True)
         return {base64.b64decode(kv["key"]).decode(): (kv.get("value", ""), extra.get("attrs", ""))
@@ -706,7 +705,7 @@ def a_folder_is_restored_in_one_revision(b: Browser, s: Server) -> None:
 
 
 @test(limit=120, soak=SLOW_BROWSER)
-def a_restore_does_not_expose_a_file_written_after_the_comparison(b: Browser, s: Server) -> None:
+def a_restore_does_not_expose_a_file_written_after_the_comparison(b: Browser, s: PageHost) -> None:
     before = put_file(s, "/late/opened/", "", 0o755)
     for directory in "/late/opened/", "/late/new/":
         put_file(s, directory, "", 0o700)
@@ -719,10 +718,10 @@ def a_restore_does_not_expose_a_file_written_after_the_comparison(b: Browser, s:
 
 
 @test(limit=180, soak=SLOW_BROWSER)
-def a_restored_folder_has_its_links_kinds_and_owners(b: Browser, s: Server) -> None:
+def a_restored_folder_has_its_links_kinds_and_owners(b: Browser, s: PageHost) -> None:
     rig.need_fuse()
     rig.need_root("chown")
-    with contextlib.closing(Server(rig.directory(), mounts=("m",))) as own:
+    with contextlib.closing(PageHost(rig.directory(), mounts=("m",))) as own:
         def shell(script: str) -> str:
             return subprocess.check_output(["sh", "-ec", script], cwd=own.mounts[0], text=True)
 
@@ -742,7 +741,7 @@ def a_restored_folder_has_its_links_kinds_and_owners(b: Browser, s: Server) -> N
 
 
 @test(limit=180, soak=SLOW_BROWSER)
-def a_folder_is_not_restored_if_it_is_exposed(b: Browser, s: Server) -> None:
+def a_folder_is_not_restored_if_it_is_exposed(b: Browser, s: PageHost) -> None:
     put_file(s, "/opened/", "", 0o700)
     put_file(s, "/opened/sub/kept", "", 0o644)
     before = put_file(s, "/opened/sub/key", "secret", 0o644)
@@ -761,7 +760,7 @@ def a_folder_is_not_restored_if_it_is_exposed(b: Browser, s: Server) -> None:
 
 
 @test(limit=120, soak=SLOW_BROWSER)
-def what_mounts_keep_is_not_in_the_way(b: Browser, s: Server) -> None:
+def what_mounts_keep_is_not_in_the_way(b: Browser, s: PageHost) -> None:
     before = s.put("/made/file", "1")
     s.put("/made/", "")  # the directory
     s.put("\0keelfs/note", "1")
@@ -779,7 +778,7 @@ def what_mounts_keep_is_not_in_the_way(b: Browser, s: Server) -> None:
 
 
 @test(limit=120)
-def markup_stays_text(b: Browser, s: Server) -> None:
+def markup_stays_text(b: Browser, s: PageHost) -> None:
     """Danger: a user who may write a key runs a script with the permissions of the user who views it."""
     s.put("/markup/" + MARKUP, "old " + MARKUP)
     revision = s.put("/markup/" + MARKUP, MARKUP)
@@ -799,7 +798,7 @@ def markup_stays_text(b: Browser, s: Server) -> None:
 
 
 @test(limit=120, soak=SLOW_BROWSER)
-def bytes_and_large_values_are_no_burden(b: Browser, s: Server) -> None:
+def bytes_and_large_values_are_no_burden(b: Browser, s: PageHost) -> None:
     s.put("/bytes", b"\x00\xff\x10end")
     key_page(b, s, "/bytes")
     b.sees("00 ff 10 65 6e 64", "is binary")
@@ -810,8 +809,8 @@ def bytes_and_large_values_are_no_burden(b: Browser, s: Server) -> None:
 
 
 @test(limit=120, soak=SLOW_BROWSER)
-def a_list_of_changes_reads_no_values(b: Browser, s: Server) -> None:
-    with contextlib.closing(Server(rig.directory())) as own:
+def a_list_of_changes_reads_no_values(b: Browser, s: PageHost) -> None:
+    with contextlib.closing(PageHost(rig.directory())) as own:
         for _ in range(60):
             own.put("/heavy", "x" * 100000)
         own.put("/light", "1")
@@ -829,8 +828,8 @@ def a_list_of_changes_reads_no_values(b: Browser, s: Server) -> None:
 
 
 @test(limit=120, soak=SLOW_BROWSER)
-def who_may_only_read_is_told_so(b: Browser, s: Server) -> None:
-    own = Server(rig.directory())
+def who_may_only_read_is_told_so(b: Browser, s: PageHost) -> None:
+    own = PageHost(rig.directory())
     own.put("/app/a", "for all to read")
     own.put("/secret", "hidden")
     for name in ("root", "reader"):
@@ -873,7 +872,7 @@ def who_may_only_read_is_told_so(b: Browser, s: Server) -> None:
 
 
 @test(limit=120, soak=SLOW_BROWSER)
-def a_phone_shows_all_without_scrolling_sideways(b: Browser, s: Server) -> None:
+def a_phone_shows_all_without_scrolling_sideways(b: Browser, s: PageHost) -> None:
     key = "/phone/" + "a-long-name-" * 12
     s.put(key, "a long line " * 40)
     lease = s.ask("lease/grant", TTL=600)["ID"]
@@ -892,7 +891,7 @@ def a_phone_shows_all_without_scrolling_sideways(b: Browser, s: Server) -> None:
 
 
 @test(limit=120, soak=SLOW_BROWSER)
-def nothing_is_asked_of_another_host(b: Browser, s: Server) -> None:
+def nothing_is_asked_of_another_host(b: Browser, s: PageHost) -> None:
     b.log("performance")
     b.log("browser")
     for place in ("keys", "changes", "leases", "members"):
@@ -912,7 +911,7 @@ def nothing_is_asked_of_another_host(b: Browser, s: Server) -> None:
 
 
 @test(limit=120)
-def files_are_served_as_files(b: Browser, s: Server) -> None:
+def files_are_served_as_files(b: Browser, s: PageHost) -> None:
     status, fields, page = s.http("GET", "/ui/")
     expect_equal((status, fields["content-type"]), (200, "text/html; charset=utf-8"), "the page")
     expect_equal(s.http("HEAD", "/ui/"), (200, fields, b""), "its head")
@@ -928,7 +927,7 @@ def files_are_served_as_files(b: Browser, s: Server) -> None:
     expect_equal(s.http("GET", "/ui")[1]["location"], "ui/", "the way there")
     expect_equal([s.http(*how)[0] for how in (("GET", "/ui/nothing"), ("POST", "/ui/"), ("GET", "/ui/../ui/"))],
                  [404, 405, 301], "what there is not")
-    off = Server(rig.directory(), "--enable-ui=false")
+    off = PageHost(rig.directory(), "--enable-ui=false")
     try:
         expect_equal(off.http("GET", "/ui/")[0], 404, "when it is off")
     finally:
@@ -936,7 +935,7 @@ def files_are_served_as_files(b: Browser, s: Server) -> None:
 
 
 @test(limit=120)
-def a_form_of_another_site_changes_nothing(b: Browser, s: Server) -> None:
+def a_form_of_another_site_changes_nothing(b: Browser, s: PageHost) -> None:
     """Danger: another site's page writes as the administrator, whose browser presents the client certificate
     automatically."""
     body = json.dumps({"key": coded("/forged"), "value": ""})
@@ -947,7 +946,7 @@ def a_form_of_another_site_changes_nothing(b: Browser, s: Server) -> None:
             expect(status == 403 and b"cross-origin request refused" in answer, "%s from %s: %d" % (kind, origin, status))
     expect_equal(s.get("/forged"), None, "the key")
     expect_equal(s.http("POST", "/v3/kv/put", body, Origin=s.url)[0], 200, "from its own page")
-    named = Server(rig.directory(), "--cors=http://good.example,%s" % s.url, "--host-whitelist=127.0.0.1")
+    named = PageHost(rig.directory(), "--cors=http://good.example,%s" % s.url, "--host-whitelist=127.0.0.1")
     try:
         expect_equal([named.http("POST", "/v3/kv/put", body, Origin="http://%s.example" % name)[0] for name in ("good", "evil")],
                      [200, 403], "origins that are named, and not")

@@ -10,6 +10,7 @@ import json
 import pathlib
 
 from harness import release, remote, rig, stock_etcd, tap
+from harness.member import standalone
 from harness.tap import expect, expect_equal, test
 from harness.ui_command import Command
 
@@ -125,7 +126,7 @@ def too_many_leases_are_refused_with_a_remedy(base):
 
 @test(limit=90)
 def a_member_of_the_previous_release_has_both_views(base):
-    with contextlib.closing(remote.Server(base=base)) as server:
+    with contextlib.closing(standalone(base=base)) as server:
         server.binary = release.build()
         server.start()
         expect_both_views(server.endpoint)

@@ -2,6 +2,8 @@
 # test: "real ui_work" tier=ci seconds=600
 """No click on the web page loses or reverses work, its comparisons are right, and it restores what a command restores."""
 
+from __future__ import annotations
+
 import contextlib
 import os
 import time
@@ -9,7 +11,7 @@ import time
 from harness import change_examples, remote, rig, stock_etcd, tap
 from harness.browser import CONTROL, ENTER, Browser
 from harness.change_examples import LISTING, shell
-from harness.page import SLOW_BROWSER, Rig, Server, click_undo, compare_folder, key_page, mounted, put_many, rows
+from harness.page import SLOW_BROWSER, Rig, PageHost, click_undo, compare_folder, key_page, mounted, put_many, rows
 from harness.tap import expect, expect_equal, test
 from harness.ui_command import Command
 
@@ -33,7 +35,7 @@ def editor(b: Browser) -> list[str]:
     return rows(b, ".CodeMirror-line")
 
 
-def compare(b: Browser, s: Server, key: str, old: str, new: str) -> None:
+def compare(b: Browser, s: PageHost, key: str, old: str, new: str) -> None:
     revision = s.put(key, old)
     s.put(key, new)
     key_page(b, s, key)
@@ -42,7 +44,7 @@ def compare(b: Browser, s: Server, key: str, old: str, new: str) -> None:
 
 
 @test(limit=120)
-def a_slow_or_lost_save_and_cancel_lose_no_text(b: Browser, s: Server) -> None:
+def a_slow_or_lost_save_and_cancel_lose_no_text(b: Browser, s: PageHost) -> None:
     s.put("/slow-save", "")
     key_page(b, s, "/slow-save")
     b.click("Edit")
@@ -69,7 +71,7 @@ def a_slow_or_lost_save_and_cancel_lose_no_text(b: Browser, s: Server) -> None:
 
 
 @test(limit=120, soak=SLOW_BROWSER)
-def a_value_may_arrive_for_longer_than_a_reply_may_take(b: Browser, s: Server) -> None:
+def a_value_may_arrive_for_longer_than_a_reply_may_take(b: Browser, s: PageHost) -> None:
     s.put("/slow-link", "arrived")
     key_page(b, s, "/nothing")
     b.sees("does not exist")
@@ -88,7 +90,7 @@ def a_value_may_arrive_for_longer_than_a_reply_may_take(b: Browser, s: Server) -
 
 
 @test(limit=120, soak=SLOW_BROWSER)
-def a_large_value_is_saved_in_stock_etcd(b: Browser, s: Server) -> None:
+def a_large_value_is_saved_in_stock_etcd(b: Browser, s: PageHost) -> None:
     upload = rig.directory() + "/upload"
     with open(upload, "w") as file:
         file.write("x" * 1000000)
@@ -108,7 +110,7 @@ def a_large_value_is_saved_in_stock_etcd(b: Browser, s: Server) -> None:
 
 
 @test(limit=120, soak=SLOW_BROWSER)
-def a_double_click_restores_once(b: Browser, s: Server) -> None:
+def a_double_click_restores_once(b: Browser, s: PageHost) -> None:
     for pause_ms in (0, 300, 900):
         key = "/double/%d" % pause_ms
         good = s.put(key, "good")
@@ -122,7 +124,7 @@ def a_double_click_restores_once(b: Browser, s: Server) -> None:
 
 
 @test(limit=120, soak=SLOW_BROWSER)
-def a_save_keeps_hard_links_and_a_new_key_warns_of_a_file(b: Browser, s: Server) -> None:
+def a_save_keeps_hard_links_and_a_new_key_warns_of_a_file(b: Browser, s: PageHost) -> None:
     with mounted() as own:
         shell("mkdir etc; echo old >etc/services; ln etc/services other", own.mounts[0])
         key_page(b, own, "/etc/services")
@@ -141,7 +143,7 @@ def a_save_keeps_hard_links_and_a_new_key_warns_of_a_file(b: Browser, s: Server)
 
 
 @test(limit=240, soak=SLOW_BROWSER)
-def a_comparison_is_right_or_gives_up(b: Browser, s: Server) -> None:
+def a_comparison_is_right_or_gives_up(b: Browser, s: PageHost) -> None:
     def lines(count: int, *changed: int, word: str = "") -> str:
         return "".join("%s%d%s\n" % (word, n, "x" * (n in changed)) for n in range(count))
 
@@ -159,7 +161,7 @@ def a_comparison_is_right_or_gives_up(b: Browser, s: Server) -> None:
 
 
 @test(limit=600, soak=SLOW_BROWSER)
-def a_large_removal_is_undone_and_restored(b: Browser, s: Server) -> None:
+def a_large_removal_is_undone_and_restored(b: Browser, s: PageHost) -> None:
     with mounted() as own:
         root = own.mounts[0]
         shell("mkdir -p d/tree/{a,b}; cd d/tree; chmod 700 b; for n in {1..500}; do echo $n | tee a/$n >b/$n; done;"
@@ -189,7 +191,7 @@ def a_large_removal_is_undone_and_restored(b: Browser, s: Server) -> None:
 
 
 @test(limit=240, soak=SLOW_BROWSER)
-def a_removed_folder_returns_with_its_header(b: Browser, s: Server) -> None:
+def a_removed_folder_returns_with_its_header(b: Browser, s: PageHost) -> None:
     with mounted() as own:
         root = own.mounts[0]
         before = shell("mkdir -m 750 d; echo 1 | tee d/{1..77} >/dev/null;" + LISTING, root)
@@ -206,7 +208,7 @@ def a_removed_folder_returns_with_its_header(b: Browser, s: Server) -> None:
 
 
 @test(limit=240, soak=SLOW_BROWSER)
-def a_batch_stops_at_another_clients_change(b: Browser, s: Server) -> None:
+def a_batch_stops_at_another_clients_change(b: Browser, s: PageHost) -> None:
     before = s.put("/batch/kept", "")
     put_many(s, ["/batch/%03d" % n for n in range(100)])
     compare_folder(b, s, "/batch/", before)
@@ -218,7 +220,7 @@ def a_batch_stops_at_another_clients_change(b: Browser, s: Server) -> None:
 
 
 @test(limit=240, soak=SLOW_BROWSER)
-def a_large_file_is_replaced_and_restored_or_gets_its_command(b: Browser, s: Server) -> None:
+def a_large_file_is_replaced_and_restored_or_gets_its_command(b: Browser, s: PageHost) -> None:
     with mounted() as own:
         root = own.mounts[0]
         upload = os.path.dirname(root) + "/upload"
@@ -244,7 +246,7 @@ def a_large_file_is_replaced_and_restored_or_gets_its_command(b: Browser, s: Ser
 
 
 @test(limit=180, soak=SLOW_BROWSER)
-def a_filter_takes_what_is_displayed_and_does_not_change_an_undo(b: Browser, s: Server) -> None:
+def a_filter_takes_what_is_displayed_and_does_not_change_an_undo(b: Browser, s: PageHost) -> None:
     with mounted() as own:
         root = own.mounts[0]
         shell("mkdir d; echo good >d/f; touch d/g", root)
