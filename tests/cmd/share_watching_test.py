@@ -90,10 +90,8 @@ def an_idle_share_does_nothing_and_its_restart_reads_no_shared_file(base):
 @test(limit=120)
 def a_share_on_a_remote_mount_sees_its_own_first_copy(base):
     """That mount's log can lag behind its revision, as it does in every fourth run here."""
-    with contextlib.closing(standalone(base=base)) as server:
-        server.start()
-        with contextlib.closing(remote.Remote(base, server.endpoint, "remote", rig.PATIENT)) as mount:
-            mount.start()
+    with standalone(base=base) as server:
+        with remote.Remote(base, server.endpoint, "remote", rig.PATIENT) as mount:
             for n in range(12):
                 fill(base, "etc%d/conf" % n)
                 with Share(base, mount.root, "%s/app%d" % (mount.root, n), "%s/etc%d" % (base, n)) as share:

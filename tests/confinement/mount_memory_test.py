@@ -127,8 +127,7 @@ def a_user_with_a_quota_cannot_fill_the_store_with_leases(base):
     def grant(client, **more):
         return client.send(Request("Lease/LeaseGrant", Message("LeaseGrantRequest", **{"TTL": 100000, **more})))
 
-    with contextlib.closing(standalone(base=base, arguments=["--quota-backend-bytes=%d" % MIB, "--bcrypt-cost=4"])) as server:
-        server.start()
+    with standalone(base=base, arguments=["--quota-backend-bytes=%d" % MIB, "--bcrypt-cost=4"]) as server:
         for command in ("quota set /a/ 10KiB", "user add root:root", "user grant-role root root", "user add a:a", "role add a",
                         "role grant-permission --prefix a readwrite /a/", "user grant-role a a", "auth enable"):
             remote.run("--endpoints", server.endpoint, *command.split(), check=True)

@@ -23,8 +23,7 @@ KEYS = {"key": b"w/", "range_end": b"w0"}
 @contextlib.contextmanager
 def member(base):
     flags = ["--experimental-watch-progress-notify-interval=100ms", "--max-request-bytes=500000"]
-    with contextlib.closing(standalone(base=base, arguments=flags)) as server:
-        server.start()
+    with standalone(base=base, arguments=flags) as server:
         yield server
 
 

@@ -27,12 +27,8 @@ def served(base, wrap=(), options=None):
     if run(wrap, "true"):
         raise tap.Skip("%s is not allowed here" % " ".join(wrap))
     os.chmod(base, 0o755)
-    node = Member(base, mounts=("a",), wrap=wrap, mount_options=options)
-    node.start()
-    try:
-        yield node, node.mounts[0]
-    finally:
-        node.close()
+    with Member(base, mounts=("a",), wrap=wrap, mount_options=options) as node:
+        yield node, node.root
 
 
 def published(node, wrap, *command):
@@ -50,15 +46,6 @@ class Sidecar(remote.Remote):
     def __init__(self, server, name="sidecar", options=rig.PATIENT, arguments=()):
         super().__init__(server.base, server.endpoint, name, options, arguments)
         self.wrap = PID_NAMESPACE
-
-
-@contextlib.contextmanager
-def started(node):
-    try:
-        node.start()
-        yield node
-    finally:
-        node.close()
 
 
 def append(path, value):

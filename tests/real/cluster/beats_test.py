@@ -39,8 +39,7 @@ def next_beat(connection, stream):
 
 @test(limit=60)
 def a_connection_gets_one_stream_and_only_changes_have_content(base):
-    with contextlib.closing(standalone(base)) as server:
-        server.start()
+    with standalone(base) as server:
         with contextlib.closing(h2.Connection(server.port)) as c:
             for request in b"", b"\x08\x3d", b"\x08", b"\x0a\x01x", b"\x08" + b"\xff" * 9 + b"\x01":
                 expect_equal(next_beat(c, open_stream(c, request)), None, request)
@@ -71,10 +70,8 @@ def a_member_asks_for_slack_only_beyond_a_thousand_mounts(base):
 
 @test(limit=60)
 def beats_take_no_stream_that_a_request_needs(base):
-    with contextlib.closing(standalone(base, arguments=["--max-concurrent-streams=2"])) as server:
-        server.start()
-        with contextlib.closing(Remote(base, server.endpoint + ",127.0.0.1:%d" % free_ports(1)[0])) as mount:
-            mount.start()
+    with standalone(base, arguments=["--max-concurrent-streams=2"]) as server:
+        with Remote(base, server.endpoint + ",127.0.0.1:%d" % free_ports(1)[0]) as mount:
             with open(mount.root + "/file", "w") as f:
                 f.write("x")
 

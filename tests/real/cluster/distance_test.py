@@ -8,7 +8,6 @@ import subprocess
 import time
 
 from harness import calls, cluster, remote, rig, tap
-from harness.hidden import started
 from harness.tap import expect, test
 from torture.wires import Wires, run
 
@@ -90,7 +89,7 @@ def a_remote_mount_prefers_a_near_member_to_one_200_ms_away(base):
             mount = remote.Remote(rig.directory(), ",".join(m.url for m in group.members), "remote", rig.PATIENT)
             command = [*net.wrap(1), *mount.command()]
             mount.command = command.copy
-            with started(mount):
+            with mount:
                 expect("connected to " + net.address(1) in mount.output(), mount.output())
 
 
@@ -103,7 +102,7 @@ def a_remote_mount_keeps_its_member_during_a_slow_upload(base):
         mount = remote.Remote(base, ",".join(m.url for m in group.members), "remote", "publish_max=1h")
         command = [*net.wrap(4), *mount.command()]
         mount.command = lambda: command
-        with started(mount), net.throttled(4, "5mbit"):
+        with mount, net.throttled(4, "5mbit"):
             for name in "/a", "/b", "/c":
                 value = os.urandom(1400000)
                 calls.put(mount.mounts[0] + name, value)

@@ -2,7 +2,6 @@
 # test: "real failover" tier=quick seconds=400 release=timing
 """How soon a lost leader is replaced, and how soon a remote mount leaves a frozen member."""
 
-import contextlib
 import re
 import time
 
@@ -56,8 +55,7 @@ def a_frozen_leader_is_replaced_right_after_the_election_timeout_and_no_sooner(b
 def a_remote_mount_leaves_a_frozen_member_and_its_write_is_applied_once(base):
     with cluster.Cluster(base, 0) as g:
         g.together(["n1", "n2", "n3"])
-        with contextlib.closing(Remote(base, ",".join(m.url for m in g.all), "r", "timeout=100s")) as mount:
-            mount.start()
+        with Remote(base, ",".join(m.url for m in g.all), "r", "timeout=100s") as mount:
             port = tap.wait_until(lambda: re.findall(r"connected to \S+:(\d+)", mount.output()), 20, "its member")[-1]
             member, leader, _ = sorted(g.all, key=lambda m: m.port != int(port))
             g.led_by(leader)

@@ -10,7 +10,7 @@ import zipfile
 
 from harness import rig, tap
 from harness.calls import put, read
-from harness.hidden import HIDEPID, NO_PTRACE, Sidecar, published, run, served, started
+from harness.hidden import HIDEPID, NO_PTRACE, Sidecar, published, run, served
 from harness.member import Member, standalone
 from harness.tap import expect, expect_equal, test
 
@@ -126,7 +126,7 @@ def a_retried_fsync_does_not_hold_up_a_replacement(base):
 @test(limit=60, needs=("unshare",))
 def a_retried_fsync_does_not_spin_beside_an_idle_hidden_writer(base):
     rig.need_root("for a pid namespace")
-    with started(standalone(base)) as server, started(Sidecar(server, options="publish_max=600s," + rig.PATIENT)) as mount:
+    with standalone(base) as server, Sidecar(server, options="publish_max=600s," + rig.PATIENT) as mount:
         path = mount.root + "/f"
         put(path, b"old")
         with writer('{ echo a; echo >&2; read x; } >"$0"', path), open(path) as file:
@@ -151,7 +151,7 @@ def an_open_archive_keeps_its_version(base):
         with zipfile.ZipFile(node.mounts[0] + "/z", "w") as archive:
             archive.writestr("a", value)
             archive.writestr("b", value)
-    with started(Member(base, mount_options=rig.PATIENT)) as node:
+    with Member(base, mount_options=rig.PATIENT) as node:
         save(b"o" * 300000)
         with zipfile.ZipFile(node.mounts[1] + "/z") as archive:
             old = archive.read("a")
@@ -162,7 +162,7 @@ def an_open_archive_keeps_its_version(base):
 
 @test(limit=60)
 def a_buffered_reader_that_starts_over_after_a_stat_gets_the_new_value(base):
-    with started(Member(base, mount_options=rig.PATIENT)) as node:
+    with Member(base, mount_options=rig.PATIENT) as node:
         put(node.mounts[0] + "/f", b"o" * 100000)
         with open(node.mounts[1] + "/f", "rb", 4096) as file:
             file.read()

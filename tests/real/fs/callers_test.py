@@ -3,7 +3,6 @@
 """What the member learns about its callers from the kernel, and what it does when it cannot see them. Permissions
 are compared with a local disk."""
 
-import contextlib
 import os
 import signal
 import subprocess
@@ -300,8 +299,7 @@ def a_new_file_joins_another_only_where_the_modes_allow(base):
     rig.need_root("becoming another user")
     os.chmod(base, 0o755)
     refused, joined = "Input/output error\ntheirs\n", "theirsmine\n"
-    with contextlib.closing(Member(base, mount_options="dmode=0777,publish_idle=0")) as node:
-        node.start()
+    with Member(base, mount_options="dmode=0777,publish_idle=0") as node:
         for i, (users_and_modes, wanted) in enumerate((
                 ("1000 0o644 0 0o600", refused), ("1000 0o644 0 0o644", refused), ("0 0o600 1000 0o644", refused),
                 ("1000 0o666 1001 0o666", joined), ("1000 0o660 1001 0o660", joined), ("1000 0o600 1000 0o644", joined))):
@@ -335,8 +333,7 @@ def an_emptied_directory_stays_while_a_hidden_process_watches_it(base):
         os.mkdir(base + "/" + name)
         for path in (base, base + "/" + name):
             os.chmod(path, 0o755)
-        with contextlib.closing(Member(base + "/" + name, wrap=wrap, mount_options="dmode=0777").serve_clients()) as node:
-            node.start()
+        with Member(base + "/" + name, wrap=wrap, mount_options="dmode=0777").serve_clients() as node:
             remote.run("--endpoints", node.url, "--command-timeout=60s", "put", "/d/old", "value")
             expect_equal(run(PLAIN_USER, "/usr/bin/python3", "-ISc", WATCHER, *node.mounts), "[]\nb'new'\n", name)
 

@@ -111,8 +111,7 @@ def one_round(roots, seed):
 
 @test(limit=1 << 20, soak="the order of the calls differs in each run")
 def mounts_agree_after_concurrent_calls(base):
-    with contextlib.closing(Member(base, mount_options=("publish_idle=0," + OPTIONS.mount_options).rstrip(","))) as node:
-        node.start()
+    with Member(base, mount_options=("publish_idle=0," + OPTIONS.mount_options).rstrip(",")) as node:
         end, rounds = time.monotonic() + OPTIONS.seconds, 0
         try:
             while time.monotonic() < end:

@@ -13,7 +13,7 @@ import types
 
 from harness import cluster, remote, rig, tap
 from harness.calls import attribute, errno_of, put, read, read_or_none
-from harness.hidden import Sidecar, append, started
+from harness.hidden import Sidecar, append
 from harness.member import standalone
 from harness.tap import expect, expect_equal, test
 
@@ -65,10 +65,10 @@ def mounts_of_a_user(base, kinds=("remote",), quota=4_000_000):
     server = standalone(base, arguments=("--mount-options", "user=app," + OPTIONS, "--bcrypt-cost=4",
                                          "--quota-backend-bytes", str(quota)), mounts=["member"])
     with contextlib.ExitStack() as stack:
-        stack.enter_context(started(server))
+        stack.enter_context(server)
         os.mkdir(server.root + "/d")
         add_users(server)
-        mounts = {kind: stack.enter_context(started(REMOTES[kind](server, LOGIN))) for kind in kinds}
+        mounts = {kind: stack.enter_context(REMOTES[kind](server, LOGIN)) for kind in kinds}
         yield server, {"member": server, **mounts}
 
 
@@ -174,7 +174,7 @@ def cross_with_failing_member(base, kinds):
         os.mkdir(g.all[0].root + "/d")
         servers = types.SimpleNamespace(base=base, endpoint=",".join(m.url for m in g.all))
         for kind, fault in itertools.product(kinds, ("kill", "freeze")):
-            with started(REMOTES[kind](servers, ())) as mount:
+            with REMOTES[kind](servers, ()) as mount:
                 number = attribute(mount.root, "member_id")
                 victim, survivor, _ = sorted(g.all, key=lambda m: attribute(m.root, "member_id") != number)
                 expect_equal(attribute(victim.root, "member_id"), number)
@@ -258,11 +258,11 @@ def a_small_write_needs_no_further_request(base):
 
 @test(limit=120, needs=("etcd",))
 def stock_etcd_refuses_the_open_too(base):
-    with started(standalone(base, "etcd", ("--bcrypt-cost=4",))) as server:
+    with standalone(base, "etcd", ("--bcrypt-cost=4",)) as server:
         admin(server, "put /d/f old")
         add_users(server)
         admin(server, REVOKE)
-        with started(remote.Remote(base, server.endpoint, "m", "prefix=/d/," + OPTIONS, LOGIN)) as mount:
+        with remote.Remote(base, server.endpoint, "m", "prefix=/d/," + OPTIONS, LOGIN) as mount:
             expect_equal([errno_of(os.open, mount.root + name, os.O_WRONLY | os.O_CREAT) for name in ("/f", "/new")],
                          ["EACCES"] * 2)
             admin(server, GRANT)

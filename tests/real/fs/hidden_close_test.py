@@ -8,7 +8,7 @@ import os
 
 from harness import remote, rig, tap
 from harness.calls import errno_of, put, read, read_or_none
-from harness.hidden import PID_NAMESPACE, Sidecar, append, started
+from harness.hidden import PID_NAMESPACE, Sidecar, append
 from harness.member import Member, standalone
 from harness.tap import expect, expect_equal, test
 
@@ -20,13 +20,13 @@ def member(base, *arguments):
     server = standalone(base, arguments=("--mount-options", rig.PATIENT, *arguments))
     server.mounts.append(base + "/member")
     os.mkdir(server.mounts[0])
-    with started(server):
+    with server:
         yield server, server.mounts[0]
 
 
 @test(limit=60)
 def close_commits_new_files_and_edits_in_place(base):
-    with member(base) as (server, other), started(Sidecar(server)) as sidecar:
+    with member(base) as (server, other), Sidecar(server) as sidecar:
         for turn in range(5):
             name = "/%d" % turn
             put(sidecar.root + name, b"x" * 300_000)
@@ -38,7 +38,7 @@ def close_commits_new_files_and_edits_in_place(base):
 
 @test(limit=60)
 def a_replacement_stays_atomic_across_the_closes_of_copies(base):
-    with member(base) as (server, other), started(Sidecar(server)) as sidecar:
+    with member(base) as (server, other), Sidecar(server) as sidecar:
         put(other + "/f", b"old")
         fd = os.open(sidecar.root + "/f", os.O_WRONLY | os.O_TRUNC)
         for part in (b"", b"a", b"b"):
@@ -51,7 +51,7 @@ def a_replacement_stays_atomic_across_the_closes_of_copies(base):
 
 @test(limit=60)
 def other_writers_follow_a_closed_replacement(base):
-    with member(base) as (server, _), started(Sidecar(server)) as sidecar:
+    with member(base) as (server, _), Sidecar(server) as sidecar:
         path = sidecar.root + "/f"
         put(path, b"old\n")
         with open(path, "wb", buffering=0) as first:
@@ -72,7 +72,7 @@ def other_writers_follow_a_closed_replacement(base):
 def a_full_store_fails_the_close_of_each_file_that_it_loses(base):
     for size, is_new in ((300_000, True), (300_000, False), (1_500_000, False)):
         with member(rig.directory(base), "--quota-backend-bytes", "4000000") as (server, other), \
-                started(Sidecar(server)) as sidecar:
+                Sidecar(server) as sidecar:
             names, value = ["/%d" % i for i in range(20)], os.urandom(size)
             for name in () if is_new else names:
                 put(other + name, b"old")
@@ -93,7 +93,7 @@ def close_reports_a_role_that_may_not_write(base):
         for command in ("user add root:r", "user grant-role root root", "role add reader", "user add web:w",
                         "role grant-permission reader read /app/ --prefix", "user grant-role web reader", "auth enable"):
             expect_equal(remote.run("--endpoints", server.endpoint, *command.split()).returncode, 0, command)
-        with started(Sidecar(server, options="prefix=/app/," + rig.PATIENT, arguments=("--user", "web:w"))) as sidecar:
+        with Sidecar(server, options="prefix=/app/," + rig.PATIENT, arguments=("--user", "web:w")) as sidecar:
             expect_equal([errno_of(put, sidecar.root + name, value) for name in ("/f", "/new") for value in (b"new", b"")] +
                          [errno_of(append, sidecar.root + "/f", b"more")], ["EACCES"] * 5)
             expect_equal([read(sidecar.root + "/f"), read_or_none(sidecar.root + "/new")], [b"old", None])
@@ -101,7 +101,7 @@ def close_reports_a_role_that_may_not_write(base):
 
 @test(limit=60)
 def close_reports_a_lost_cluster(base):
-    with member(base) as (server, other), started(Sidecar(server, options="timeout=1s")) as sidecar:
+    with member(base) as (server, other), Sidecar(server, options="timeout=1s") as sidecar:
         put(other + "/f", b"old")
         opened = []
         tap.wait_until(lambda: errno_of(lambda: opened.append(os.open(sidecar.root + "/f", os.O_WRONLY | os.O_TRUNC))) == "ok",
@@ -115,7 +115,7 @@ def close_reports_a_lost_cluster(base):
 def later_changes_do_not_overtake_a_closed_file(base):
     def revision(name):
         return int(os.getxattr(other + name, "user.keelfs.mod_revision"))
-    with member(base) as (server, other), started(Sidecar(server)) as sidecar:
+    with member(base) as (server, other), Sidecar(server) as sidecar:
         for name in ("/data", "/ready"):
             put(other + name, b"old")
         for turn, signal in enumerate((lambda path: put(path, b"go"), lambda path: os.chmod(path, 0o600),
@@ -133,11 +133,11 @@ def a_stop_and_an_unmount_finish_closed_files(base):
     with member(base) as (server, other):
         for name, end in (("stop", lambda node: node.stop()), ("unmount", lambda node: (rig.unmount(node.root), node.reap()))):
             put(other + "/f", b"old")
-            with started(Sidecar(server, name)) as sidecar:
+            with Sidecar(server, name) as sidecar:
                 put(sidecar.root + "/f", value + name.encode())
                 end(sidecar)
             expect(read(other + "/f") == value + name.encode(), "the %s lost a closed file" % name)
-    with started(Member(rig.directory(base), wrap=PID_NAMESPACE, mount_options=rig.PATIENT)) as node:
+    with Member(rig.directory(base), wrap=PID_NAMESPACE, mount_options=rig.PATIENT) as node:
         put(node.mounts[0] + "/f", b"old")
         put(node.mounts[0] + "/f", value)
         node.stop()

@@ -15,7 +15,7 @@ from harness import calls, remote, rig, tap, waits
 from harness.calls import errno_of, put, read, read_or_none
 from harness.cluster import retry
 from harness.delays import slow_disks
-from harness.hidden import append, started
+from harness.hidden import append
 from harness.member import Member
 from harness.tap import expect, expect_equal, test
 from torture.wires import Wires
@@ -88,7 +88,7 @@ def machines(base):
         mount = remote.Remote(base, net.address(1) + ":2379", "remote", options)
         command = [*net.wrap(3), *mount.command()]
         mount.command = lambda: command
-        yield net, members, {"member": members[2], "remote": stack.enter_context(started(mount))}
+        yield net, members, {"member": members[2], "remote": stack.enter_context(mount)}
 
 
 def cut(net):
@@ -257,7 +257,7 @@ def the_next_command_waits_for_a_save_that_a_cut_has_delayed(base):
 
 @test(limit=120, needs=("strace",))
 def readers_get_the_old_value_beside_a_stalled_disk(base):
-    with started(Member(base)) as node:
+    with Member(base) as node:
         path = node.mounts[0] + "/f"
         retry(put, path, OLD)
         with slow_disks([node], "100s"):

@@ -8,14 +8,13 @@ import subprocess
 from harness import inotify, rig, tap, waits
 from harness.calls import put, read
 from harness.delays import delayed
-from harness.hidden import started
 from harness.member import Member
 from harness.tap import expect, expect_equal, test
 
 
 def member(base):
     rig.need_root("for tracing a running process")
-    return started(Member(base, mount_options="publish_idle=0," + rig.PATIENT))
+    return Member(base, mount_options="publish_idle=0," + rig.PATIENT)
 
 
 @test(limit=60, needs=("strace",))

@@ -67,8 +67,7 @@ def results(steps, directories):
 @test(limit=900)
 def each_holder_sees_what_a_local_disk_shows(base):
     first, last = map(int, os.environ.get("SEEDS", "1-50").split("-"))
-    with contextlib.closing(Member(base=base, mount_options=rig.PATIENT + ",publish_idle=0")) as node:
-        node.start()
+    with Member(base=base, mount_options=rig.PATIENT + ",publish_idle=0") as node:
         for directory in (base, node.mounts[0]):
             for name in ("lock", "memory0", "memory1"):
                 put(directory + "/" + name, b".")
@@ -82,8 +81,7 @@ def each_holder_sees_what_a_local_disk_shows(base):
 
 @test(limit=60)
 def a_second_creator_keeps_the_attributes_that_it_has_set(base):
-    with contextlib.closing(Member(base=base, mount_options=rig.PATIENT + ",publish_idle=0")) as node:
-        node.start()
+    with Member(base=base, mount_options=rig.PATIENT + ",publish_idle=0") as node:
         a, b = (root + "/f" for root in node.mounts)
         with open(a, "a") as second, open(b, "a") as first:
             os.setxattr(first.fileno(), "user.first", b"1")
@@ -98,8 +96,7 @@ def a_creator_that_may_not_use_the_winners_file_gets_no_lock(base):
     """With a lock on its own empty file, SQLite would remove the winner's WAL."""
     rig.need_root("another user")
     os.chmod(base, 0o755)
-    with contextlib.closing(Member(base=base, mount_options=rig.PATIENT + ",publish_idle=0,allow_other")) as node:
-        node.start()
+    with Member(base=base, mount_options=rig.PATIENT + ",publish_idle=0,allow_other") as node:
         a, b = (root + "/d" for root in node.mounts)
         os.mkdir(a)
         os.chmod(a, 0o777)

@@ -827,8 +827,7 @@ def a_linearizable_mount_that_is_cut_off_shows_nothing_old(base):
     options = "noopen,consistency=linearizable,timeout=300ms," + cached.EAGER
     with cluster.Cluster(base, options={**cluster.PATIENT, 1: options}).serve_clients() as group:
         reader, writer, third = group.members
-        with contextlib.closing(Remote(base, reader.endpoint, "r", options)) as far:
-            far.start()
+        with Remote(base, reader.endpoint, "r", options) as far:
             roots = (reader.root, far.root)
             os.mkdir(writer.root + "/d")
             calls.put(writer.root + "/d/f", b"old")
@@ -865,8 +864,7 @@ def a_reload_refuses_to_make_a_mount_linearizable(base):
 
     rig.need_root("noopen")
     configure("serializable")
-    with contextlib.closing(Member(base=base, mounts=("m",), arguments=["--config-file", base + "/member.yaml"])) as node:
-        node.start()
+    with Member(base=base, mounts=("m",), arguments=["--config-file", base + "/member.yaml"]) as node:
         configure("linearizable")
         os.kill(node.pid, signal.SIGUSR2)
         tap.wait_until(lambda: "the old server process keeps running" in node.output(), 20, "the refusal")

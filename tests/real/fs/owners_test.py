@@ -88,8 +88,7 @@ def the_setting_reaches_mounts_snapshots_and_standbys(base):
     with accounts.two_machines(base, owners="numbers") as (one, two):
         make(one.root + "/key", 961)
         os.mkdir(base + "/site")
-        with contextlib.closing(standalone(base + "/site")) as site:
-            site.start()
+        with standalone(base + "/site") as site:
             mirror = rig.Process([rig.keelfs(), "make-mirror", "--standby", "--endpoints", one.endpoint, site.endpoint],
                                  stdout=subprocess.DEVNULL, preexec_fn=rig.die_with_parent)
             tap.wait_until(lambda: keelfs(one, site, "owners") == "owners: numbers\n", 30, "the standby's setting")
@@ -266,8 +265,7 @@ def a_mirror_keeps_the_names_and_the_mark(base):
     with share(base) as (one, _):
         make(one.app + "/key", 961)
         os.mkdir(base + "/site")
-        with contextlib.closing(standalone(base + "/site")) as site:
-            site.start()
+        with standalone(base + "/site") as site:
             mirror = rig.Process([rig.keelfs(), "make-mirror", "--endpoints", one.endpoint, site.endpoint],
                                  stdout=subprocess.DEVNULL, preexec_fn=rig.die_with_parent)
             with third(base, site.endpoint, "mirrored") as mount:

@@ -57,8 +57,7 @@ def a_read_moves_on_from_a_member_that_hangs(base):
     endpoints = {member.endpoint: member for member in group.members}
     with group:
         followers = [e for e, member in endpoints.items() if member is not group.leader()]
-        with contextlib.closing(Remote(base, ",".join(followers), mount_options="timeout=10s")) as mount:
-            mount.start()
+        with Remote(base, ",".join(followers), mount_options="timeout=10s") as mount:
             calls.put(mount.root + "/f", b"1")
             used = re.findall(r"connected to (\S+)", mount.output())[-1]
             endpoints[used].freeze()
@@ -94,8 +93,7 @@ def locks_survive_a_silence_of_ten_seconds(base):
 
 @test(limit=60)
 def a_refused_mount_exits_with_the_cause(base):
-    with contextlib.closing(standalone(base=base, arguments=["--bcrypt-cost", "4"])) as server:
-        server.start()
+    with standalone(base=base, arguments=["--bcrypt-cost", "4"]) as server:
         command(server, "user", "add", "root:secret")
         command(server, "user", "add", "app:secret")
         command(server, "auth", "enable")
@@ -142,8 +140,7 @@ def certificates_with_relative_names_are_renewed(base):
 @test(limit=60, needs=("etcd",))
 def ordinary_work_passes_through_the_grpc_proxy(base):
     """The proxy of etcd 3.6 forwards unknown fields of a status, and that of 3.4 does not: KEELFS_PROXY names one."""
-    with contextlib.closing(standalone(base=base)) as server:
-        server.start()
+    with standalone(base=base) as server:
         port = free_ports(1)[0]
         address = "127.0.0.1:%d" % port
         proxy = subprocess.Popen([os.environ.get("KEELFS_PROXY", "etcd"), "grpc-proxy", "start", "--endpoints",
@@ -153,8 +150,7 @@ def ordinary_work_passes_through_the_grpc_proxy(base):
         try:
             tap.wait_until(lambda: calls.errno_of(lambda: socket.create_connection(("127.0.0.1", port)).close()) == "ok",
                            20, "the proxy's port")
-            with contextlib.closing(Remote(base, address, mount_options=rig.PATIENT)) as mount:
-                mount.start()
+            with Remote(base, address, mount_options=rig.PATIENT) as mount:
                 subprocess.run(["sh", "-ec", "echo 1 >f; chmod 600 f; mv f g; mkdir d; mv g d; mv d e"],
                                cwd=mount.root, check=True)
                 expect_equal(command(server, "get", "/e/g"), "/e/g\n1\n\n")
@@ -168,8 +164,7 @@ def ordinary_work_passes_through_the_grpc_proxy(base):
 def a_proxy_is_not_offered_extensions(base):
     """A mount of 0.2.0 cannot recognize the proxy by itself."""
     extension = b"\xc8\x3e\x01"  # field 1001 = 1
-    with contextlib.closing(standalone(base=base)) as server:
-        server.start()
+    with standalone(base=base) as server:
         for agent, is_offered in (("keelfs", True), ("grpc-go/1.71.1", False)):
             status = subprocess.run(["curl", "-s", "--noproxy", "*", "--http2-prior-knowledge", "-A", agent,
                                      "-H", "content-type: application/grpc", "--data-binary", "@-",

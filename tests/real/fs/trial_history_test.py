@@ -116,8 +116,7 @@ def diff_and_revert_ignore_a_trial_and_log_names_it(base):
 def a_trial_at_the_root_of_a_mount_does_not_block_the_undo_of_its_removal(base):
     with served(base) as (server, (root, _)):
         shell("mkdir -m 750 d; echo good >d/f", root)
-        with contextlib.closing(remote.Remote(base, server.endpoint, name="part", mount_options="prefix=/d/")) as part:
-            part.start()
+        with remote.Remote(base, server.endpoint, name="part", mount_options="prefix=/d/") as part:
             shell("rm -r d", root)
             kept = trial(part.root)
             run(server, "undo", "/d", changes(server.endpoint, "/d")[0]["number"], "--yes")

@@ -91,8 +91,7 @@ def status_names_a_save_that_a_stop_has_dropped_until_it_is_deleted(_):
 
 @test(limit=60)
 def the_part_of_a_killed_writer_is_kept_for_a_week(base):
-    with contextlib.closing(Member(base, mounts=("m",), mount_options=rig.PATIENT)) as node:
-        node.start()
+    with Member(base, mounts=("m",), mount_options=rig.PATIENT) as node:
         calls.put(node.mounts[0] + "/conf", b"old\n")
         job = writer(node.mounts[0] + "/conf", ">", "half of a li")
         job.send_signal(signal.SIGKILL)

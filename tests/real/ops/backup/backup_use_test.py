@@ -90,8 +90,7 @@ def the_snapshots_of_all_releases_and_of_etcd_are_mounted(base):
         with mounted(base, unpacked(base, release / "snapshot.db.xz")) as mount:
             sizes = [len(path.read_bytes()) for path in pathlib.Path(mount.root).rglob("*") if path.is_file()]
         expect_equal(sorted(sizes), sorted(int(row[3]) for row in recorded if row[1] == "f"), "sizes in " + release.name)
-    with contextlib.closing(standalone(base, "etcd")) as etcd:
-        etcd.start()
+    with standalone(base, "etcd") as etcd:
         etcd.url = etcd.endpoint
         for words in (("put", "/d/f", "1"), ("put", "/d/f", "2"), ("snapshot", "save", base + "/etcd.db")):
             served.ctl(etcd, *words)
@@ -138,8 +137,7 @@ def killing_the_command_while_it_unpacks_leaves_nothing(base):
 
 @test(limit=120)
 def a_mounted_backup_is_not_taken_for_a_single_node(base):
-    with contextlib.closing(Member(base, ("m",))) as node:
-        node.start()
+    with Member(base, ("m",)) as node:
         with mounted(base, unpacked(base, TOP / "tests/compat/5/snapshot.db.xz")) as mount:
             ids = {os.getxattr(root, "user.keelfs.cluster_id") for root in (node.mounts[0], mount.root)}
     expect_equal(len(ids), 2, "the number of cluster IDs")
@@ -194,8 +192,7 @@ def a_file_that_was_deleted_on_day_10_comes_back_on_day_40(base):
     wrap = ["env", "LD_PRELOAD=" + library[0], "FAKETIME_TIMESTAMP_FILE=" + base + "/clock", "FAKETIME_NO_CACHE=1",
             "FAKETIME_DONT_FAKE_MONOTONIC=1", "NO_FAKE_STAT=1"]
     flags = ["--backup-dir", folder, "--backup-interval=1s", "--backup-keep=1", "--backup-keep-daily=7", "--backup-keep-weekly=6"]
-    with contextlib.closing(Member(base, ("m",), arguments=flags, wrap=wrap)) as node:
-        node.start()
+    with Member(base, ("m",), arguments=flags, wrap=wrap) as node:
         calls.put(node.mounts[0] + "/f", b"wanted")
         for moment in range(start, start + 40 * DAY, DAY // 2):
             go_to(moment)

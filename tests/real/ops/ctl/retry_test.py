@@ -51,12 +51,8 @@ def stopping_server(last_frames, closes_port=True):
 
 @contextlib.contextmanager
 def member(base):
-    server = standalone(base=base, arguments=["--bcrypt-cost", "4"])
-    server.start()
-    try:
+    with standalone(base, arguments=["--bcrypt-cost", "4"]) as server:
         yield server.endpoint
-    finally:
-        server.close()
 
 
 def run(endpoints, *words):

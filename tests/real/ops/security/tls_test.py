@@ -164,8 +164,7 @@ def a_member_that_is_behind_greets_only_clients_that_still_wait(base):
 def certificates_on_a_stalled_filesystem_stop_no_connection(base):
     rig.need_fuse()
     os.mkdir(base + "/holder")
-    with contextlib.closing(Member(base + "/holder", mounts=("m",))) as holder:
-        holder.start()
+    with Member(base + "/holder", mounts=("m",)) as holder:
         ca, local = authority(holder.mounts[0]), authority(base)
         server = ca.pair("server")
         certs.write(local.file, calls.read(ca.file))

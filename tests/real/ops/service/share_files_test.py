@@ -42,8 +42,7 @@ def sharing(base, files, **variables):
     """Yields the first machine's share of a directory with these files."""
     rig.need_root("a share")
     fill(base + "/etc/app", files)
-    with contextlib.closing(Member(base=base, mounts=("a",)).serve_clients()) as node:
-        node.start()
+    with Member(base=base, mounts=("a",)).serve_clients() as node:
         with Share(base, base + "/a", base + "/a/app", base + "/etc/app", **variables) as share:
             share.node = node
             share.settle()
@@ -70,8 +69,7 @@ def saved(share, name):
 @test(limit=90)
 def an_edit_right_after_the_first_start_is_not_taken_for_a_joining_machines_file(base):
     fill(base + "/etc/app", {"conf": b"0"})
-    with contextlib.closing(Member(base=base, mounts=("a",))) as node:
-        node.start()
+    with Member(base=base, mounts=("a",)):
         for n in b"1", b"2":  # the machine that makes the first copy, and one that joins with the same files
             with Share(base, base + "/a", base + "/a/app", base + "/etc/app", SHOW_DELAY="0.3") as share:
                 expect(share.starts(), share.output())
@@ -358,8 +356,7 @@ def no_revision_shows_a_file_that_was_private_before_and_after_a_publication(bas
 @test(limit=90)
 def a_private_file_that_another_account_gets_is_reported(base):
     rig.need_root("a share")
-    with contextlib.closing(Member(base=base, mounts=("a",))) as node:
-        node.start()
+    with Member(base=base, mounts=("a",)):
         for top, group in (base + "/etc/app", "daemon"), (base + "/a/app", "bin"):
             fill(top, {"key": b"secret"})
             os.chmod(top + "/key", 0o640)

@@ -137,8 +137,7 @@ def a_folder_goes_back_to_a_local_time_and_names_who_changed_it(base):
 @test(limit=60)
 def only_the_caller_can_use_the_link_and_only_once(base):
     rig.need_root("becoming another user")
-    with contextlib.closing(standalone(base=base)) as server:
-        server.start()
+    with standalone(base=base) as server:
         remote.run("--endpoints", server.endpoint, "put", "/conf", "1")
         ui = Command("--endpoints", server.endpoint, environment=dict(os.environ, SUDO_UID="1234"))
         expect_equal(ui.post("/v3/ui/sign-in", ui.secret, user=NOBODY), None, "another user with the link")
@@ -164,8 +163,7 @@ def only_the_caller_can_use_the_link_and_only_once(base):
 
 @test(limit=60)
 def a_link_expires_and_has_the_rights_of_its_user(base):
-    with contextlib.closing(standalone(base=base, arguments=["--bcrypt-cost=4"])) as server:
-        server.start()
+    with standalone(base=base, arguments=["--bcrypt-cost=4"]) as server:
         where = ["--endpoints", server.endpoint]
         ui = Command(*where, "--ttl=1s")
         expect_equal(tap.ended(ui.process), 1, "the exit status")
