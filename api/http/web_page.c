@@ -43,8 +43,7 @@ static void send_file(struct grpc_http_request *r, const struct ui_file *f)
 {
     const struct bytes text = bytes_of(f->text);
     char tag[32];
-    (void)snprintf(tag, sizeof tag, "\"%zx-%08x\"", text.size,
-                   crc32c(0, text));
+    (void)snprintf(tag, sizeof tag, "\"%zx-%08x\"", text.size, crc32c(0, text));
     const struct bytes etag = bytes_of(tag);
     const struct bytes known = grpc_http_field(r, "if-none-match");
     const bool is_known =
