@@ -21,12 +21,13 @@ TABLE = os.path.join(ROOT, "tests", "guarantees.txt")
 
 def tests_here():
     """name of the file -> name of the test -> the test"""
-    found = {}
+    found, wanted = {}, {test.partition(": ")[0] for _, test in named()}
     for path in sorted(glob.glob(os.path.join(HERE, "*", "**", "*_test.py"), recursive=True)):
         folder, file = os.path.split(path)
+        if file[:-len("_test.py")] not in wanted:
+            continue  # it may need gRPC
         tap.TESTS.clear()
-        sys.path.insert(0, folder)  # before what others have put there: they have an etcdctl_test too
-        sys.modules.pop(file[:-3], None)  # another test file may have imported it
+        sys.path.insert(0, folder)
         importlib.import_module(file[:-3])
         found[file[:-len("_test.py")]] = {t.name: t for t in tap.TESTS}
     tap.TESTS.clear()

@@ -1,5 +1,5 @@
 #!/usr/bin/env -S PYTHONPATH=tests /usr/bin/python3
-# test: "real confinement shares" tier=ci seconds=1200 disk
+# test: "real confinement greedy clients" tier=ci seconds=1200 disk
 """A client or a local user that takes all the memory or connections that it can get harms only itself."""
 
 import collections

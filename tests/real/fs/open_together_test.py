@@ -1,5 +1,5 @@
 #!/usr/bin/env -S PYTHONPATH=tests python3
-# test: "real sharing" tier=quick seconds=400
+# test: "real open_together" tier=quick seconds=400
 """Unrelated processes that have one file open on one mount. The expected results are those of a local disk, except that
 a replacement is private and readers get committed values."""
 

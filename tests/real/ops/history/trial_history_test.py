@@ -74,7 +74,7 @@ def a_trial_does_not_split_a_change(base):
             if time.monotonic() - start < 1:
                 break
         else:
-            raise tap.Skip("the machine is too slow")
+            raise tap.Skip("the machine is too busy")
         trial(folder)
         listed = changes(server.endpoint, folder)
         expect_equal([len(one["files"]) for one in listed], [3], listed)
