@@ -778,9 +778,12 @@ def reloads_and_restores_keep_the_cluster_closed_and_usable(_):
     restore(n2)  # with its own certificates
     contains(n2.run("ca", "rotate"), "CA 3 issues")
     n3.run("leave", "--force")
+    earlier = len(n3.log())
     n3.join(n2, n2.token())
     expect_equal(n3.read("cluster/a"), "1")
 
+    # The mount appears first, and a server ignores a reload until its start is complete.
+    tap.wait_until(lambda: "ready to serve" in n3.log()[earlier:], 40, "the end of n3's start")
     n3.process.send_signal(signal.SIGUSR2)
     expect_equal(tap.ended(n3.process, 40), 0, "the exit status after a reload, with the log\n" + n3.log()[-3000:])
     contains(n3.log(), "serves the mounts")
