@@ -5,7 +5,7 @@
 #   docker compose exec n1 keelfs status
 
 x-keelfs: &keelfs
-  image: ${KEELFS_IMAGE:-localhost/keelfs:0.12.0}
+  image: ${KEELFS_IMAGE:-localhost/keelfs:0.13.0}
   user: "65534:65534"
   read_only: true
   cap_drop: [ALL]

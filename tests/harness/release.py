@@ -10,8 +10,8 @@ from harness import ROOT, tap
 
 COMMITS = {"0.1.0": "c4a2cd9", "0.2.0": "6c465ec", "0.3.0": "023310f", "0.4.0": "33dcc94a", "0.5.0": "aec143e7",
            "0.6.0": "21f40c7e", "0.7.0": "ca1733ee", "0.8.0": "02a989f7", "0.9.0": "ab97d9bc", "0.10.0": "dd5e4fee",
-           "0.11.0": "15b2fbf5"}
-PREVIOUS = "0.11.0"
+           "0.11.0": "15b2fbf5", "0.12.0": "9f42145f"}
+PREVIOUS = "0.12.0"
 IN_SOAK = "needs a build of a release before the previous one"
 GIT = ["git", "-c", "safe.directory=*", "-C", ROOT]
 

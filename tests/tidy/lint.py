@@ -16,7 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 import tidy
 
 FIRST_RELEASE = "c4a2cd9"
-LAST_RELEASE = "15b2fbf5"
+LAST_RELEASE = "9f42145f"
 SCOPE = os.environ.get("KEELFS_LINT", "changed")
 DEPTH = [] if SCOPE == "deep" else [
     "--extra-arg=" + argument for argument in ("-Xclang", "-analyzer-config", "-Xclang", "max-nodes=5000")]

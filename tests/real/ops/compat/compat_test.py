@@ -21,7 +21,7 @@ from harness.tap import expect, expect_equal, test
 
 def data_format(version):
     minor = int(version.split(".")[1])
-    return min(minor, 7) if minor < 11 else 8
+    return {11: 8, 12: 9}.get(minor, min(minor, 7))
 
 
 def since_the_third_release(**options):

@@ -10,7 +10,7 @@ from harness.tap import expect, expect_equal, test
 
 HEADER, *RELEASED = Path(ROOT, "tests/compat/interfaces.txt").read_text().splitlines()
 # The changelog names each of these, with its upgrade step.
-REMOVED = {"unit keelfs-reload@.path"}
+REMOVED = set()
 
 
 @test()

@@ -163,7 +163,7 @@ def attributes_large_values_and_users_of_an_earlier_release_are_restored(top):
     for release, base in each_release(top, "rich.db.xz"):
         with contextlib.closing(restored(base, os.path.join(release, "rich.db.xz"))) as node:
             size = os.path.getsize(os.path.join(node.data, "store", "data.mdb"))
-            users = 4 << 20 if os.path.basename(release) == "8" else 0  # its roles take 1.2 MB, in up to three copies
+            users = 4 << 20 if int(os.path.basename(release)) >= 8 else 0  # its roles take 1.2 MB, in up to three copies
             expect(size < (8 << 20) + users, "the versions of a log of 3 MB share nothing: the store has %d bytes" % size)
             node.start(60)
             expect_rich(node, release)
