@@ -36,7 +36,8 @@ struct bytes top_directory_of(struct bytes key)
                           slash != NULL ? (size_t)(slash - key.data) + 1 : 0};
 }
 
-bool item_is_lock(const struct kv_item *item)
+/* The key of a lock or an election ends in its lease. */
+static bool item_is_lock(const struct kv_item *item)
 {
     char end[24];
     const size_t size =
@@ -51,12 +52,11 @@ bool item_is_lock(const struct kv_item *item)
 struct top_directory {
     struct bytes key;
     const struct kv_item *marker; /* NULL if there is none */
-    enum registry registry;
+    bool is_registry;
     int64_t revision; /* of all these facts */
     /* Set by read_keys(). */
     bool has_other_keys; /* than registrations */
     bool has_closed_keys;
-    bool has_old_registrations;
 };
 
 static enum status read_marker(struct service *c, struct arena *arena,
@@ -68,13 +68,13 @@ static enum status read_marker(struct service *c, struct arena *arena,
     if (st == ST_OK) {
         d->revision = r.revision;
         d->marker = r.count > 0 ? &r.items[0] : NULL;
-        d->registry = r.count > 0 ? registry_of_item(d->marker) : REGISTRY_NONE;
+        d->is_registry = r.count > 0 && item_is_registry(d->marker);
     }
     return st;
 }
 
-/* A registration of 0.11.0 has no mode, so its author tells it from an
- * application's key. */
+/* A registration from before authentication was enabled has no mode, so its
+ * author tells it from an application's key. */
 static void note_key(struct top_directory *d, const struct kv_item *item)
 {
     const struct bytes program =
@@ -85,9 +85,7 @@ static void note_key(struct top_directory *d, const struct kv_item *item)
         item->lease != 0 && !item_is_lock(item) &&
         (has_mode || bytes_equal(program, bytes_of("keelfs")));
     d->has_other_keys |= !is_registration;
-    d->has_old_registrations |= is_registration && !has_mode;
-    d->has_closed_keys |=
-        !has_mode && !is_marker && !registry_shows(d->registry, item->lease);
+    d->has_closed_keys |= !has_mode && !is_marker;
 }
 
 /* Outside a registry, it stops at a key that is no registration. */
@@ -113,8 +111,7 @@ static enum status read_keys(struct service *c, struct top_directory *d,
         for (size_t i = 0; i < r.count; i++) {
             note_key(d, &r.items[i]);
         }
-        more = r.more && r.count > 0 &&
-               (d->registry != REGISTRY_NONE || !d->has_other_keys);
+        more = r.more && r.count > 0 && (d->is_registry || !d->has_other_keys);
         if (more) {
             buf_clear(&from);
             buf_append(&from, r.items[r.count - 1].key);
@@ -124,9 +121,8 @@ static enum status read_keys(struct service *c, struct top_directory *d,
     return ST_OK;
 }
 
-/* Appends the marker's attributes, with this kind of registry. */
-static void write_attrs(const struct top_directory *d, enum registry registry,
-                        struct buf *to)
+/* Appends the marker's attributes, with that of a registry. */
+static void write_attrs(const struct top_directory *d, struct buf *to)
 {
     struct fs_record record = {0};
     scoped_buf change = {0}, xattrs = {0};
@@ -134,7 +130,7 @@ static void write_attrs(const struct top_directory *d, enum registry registry,
         (void)fs_record_read(d->marker->attrs, &record);
     }
     fs_xattrs_add(&(struct fs_xattr){.name = bytes_of(REGISTRY_NAME),
-                                     .value = registry_value(registry)},
+                                     .value = bytes_of(REGISTRY_VALUE)},
                   &change);
     fs_xattrs_change(record.xattrs, buf_bytes(&change), &xattrs);
     record.xattrs = buf_bytes(&xattrs);
@@ -144,11 +140,11 @@ static void write_attrs(const struct top_directory *d, enum registry registry,
 /* Returns ST_BUSY if a key was written meanwhile. */
 static enum status write_marker(struct service *c,
                                 const struct top_directory *d,
-                                enum registry registry, struct fault *reterr)
+                                struct fault *reterr)
 {
     scoped_arena arena = {0};
     scoped_buf attrs = {0};
-    write_attrs(d, registry, &attrs);
+    write_attrs(d, &attrs);
     const struct kv_compare unchanged = {
         .keys = {d->key, prefix_end(&arena, d->key)},
         .target = KV_COMPARE_MOD,
@@ -174,7 +170,7 @@ static enum status try_to_open(struct service *c, struct bytes directory,
     scoped_arena arena = {0};
     struct top_directory d = {.key = directory};
     enum status st = read_marker(c, &arena, &d, reterr);
-    if (st != ST_OK || d.registry == REGISTRY_MODES ||
+    if (st != ST_OK || d.is_registry ||
         (d.marker != NULL && item_has_mode(d.marker))) {
         return st;
     }
@@ -182,16 +178,7 @@ static enum status try_to_open(struct service *c, struct bytes directory,
     if (st != ST_OK) {
         return st;
     }
-    const enum registry wanted =
-        d.has_old_registrations ? REGISTRY_LEASES : REGISTRY_MODES;
-    if (d.registry == REGISTRY_NONE) {
-        return d.has_other_keys ? ST_EXISTS
-                                : write_marker(c, &d, wanted, reterr);
-    }
-    if (wanted != d.registry) { /* if it fails, the next registration retries */
-        (void)!write_marker(c, &d, wanted, NULL);
-    }
-    return ST_OK;
+    return d.has_other_keys ? ST_EXISTS : write_marker(c, &d, reterr);
 }
 
 enum status top_directory_open(struct service *c, struct bytes directory,
@@ -210,7 +197,7 @@ enum status top_directory_state(struct service *c, struct bytes directory,
     scoped_arena arena = {0};
     struct top_directory d = {.key = directory};
     enum status st = read_marker(c, &arena, &d, reterr);
-    if (d.registry == REGISTRY_NONE) {
+    if (!d.is_registry) {
         *ret =
             d.marker != NULL && item_has_mode(d.marker) ? TOP_OPEN : TOP_CLOSED;
         return st;

@@ -8,8 +8,6 @@
 /* Whether mounts of this cluster close entries. Call it after a response. */
 bool top_entries_close(const struct service *c);
 bool item_has_mode(const struct kv_item *item);
-/* The key of a lock or an election ends in its lease. */
-bool item_is_lock(const struct kv_item *item);
 
 /* Returns the directory of the store's root that holds the key, with its slash.
  * It is empty if the key is itself an entry of the root. */
@@ -21,7 +19,7 @@ enum status top_directory_open(struct service *c, struct bytes directory,
 
 enum top_state {
     TOP_OPEN,
-    TOP_PARTLY_CLOSED, /* a registry with keys that it does not show */
+    TOP_PARTLY_CLOSED, /* a registry with keys that have no stored mode */
     TOP_CLOSED
 };
 enum status top_directory_state(struct service *c, struct bytes directory,

@@ -78,22 +78,21 @@ static struct bytes top_directory(const struct fs *fs, struct bytes key)
                           slash != NULL ? (size_t)(slash - key.data) + 1 : 0};
 }
 
-/* Returns the kind of registry that the key is or lies in now. */
-static enum registry registry_at(const struct fs *fs, struct bytes key)
+/* Whether the key is a registry or lies in one now. */
+static bool is_in_registry(const struct fs *fs, struct bytes key)
 {
     if (fs->prefix.size > 1 && fs->root != NULL &&
-        registry_of(&fs->root->record) != REGISTRY_NONE) {
-        return registry_of(&fs->root->record);
+        record_is_registry(&fs->root->record)) {
+        return true;
     }
     const struct bytes top = top_directory(fs, key);
     if (top.size == 0) {
-        return REGISTRY_NONE;
+        return false;
     }
     const struct fs_node *n = fs_node_find(fs, true, top);
     struct kv_item item;
-    return n != NULL                     ? registry_of(&n->record)
-           : kv_peek(fs->kv, top, &item) ? registry_of_item(&item)
-                                         : REGISTRY_NONE;
+    return n != NULL ? record_is_registry(&n->record)
+                     : kv_peek(fs->kv, top, &item) && item_is_registry(&item);
 }
 
 static bool has_default_mode(const struct fs *fs, const struct fs_node *n)
@@ -109,11 +108,9 @@ static bool place_closes(const struct fs *fs, const struct fs_node *n,
     const struct bytes top = top_directory(fs, key);
     if (n->directory) {
         return top.size > 0 && top.size == key.size &&
-               (tense == FS_PAST || registry_at(fs, key) == REGISTRY_NONE);
+               (tense == FS_PAST || !is_in_registry(fs, key));
     }
-    const enum registry registry = registry_at(fs, key);
-    return registry != REGISTRY_NONE ? !registry_shows(registry, n->lease)
-                                     : top.size == 0 && key.size > 0;
+    return is_in_registry(fs, key) || (top.size == 0 && key.size > 0);
 }
 
 bool fs_is_closed_at(const struct fs *fs, const struct fs_node *n,
@@ -133,7 +130,7 @@ bool fs_closed_bars_move(const struct fs *fs, const struct fs_node *n)
     return fs_is_closed(fs, n) ||
            (n != NULL && n->directory && closes_entries(fs) &&
             fs_options_may_close(&fs->options, false) &&
-            registry_at(fs, fs_node_key(n)) != REGISTRY_NONE);
+            is_in_registry(fs, fs_node_key(n)));
 }
 
 /* --- the kernel's cached modes --- */
@@ -146,7 +143,7 @@ void fs_closed_marker_changed(struct fs *fs, const struct kv_item *marker)
         return;
     }
     record.given = 0; /* the mode that ends a registry changes its files too */
-    if (registry_of(&record) == REGISTRY_NONE) {
+    if (!record_is_registry(&record)) {
         return;
     }
     for (struct fs_node *n = fs_node_first_below(fs, false, marker->key);
@@ -239,7 +236,6 @@ static bool is_still_closed(const struct fs *fs, const struct refusal *r)
         return false;
     }
     fs_record_of_item(&item, &n.record);
-    n.lease = item.lease;
     return fs_is_closed_at(fs, &n, buf_bytes(&r->key), FS_PRESENT);
 }
 

@@ -229,7 +229,7 @@ def registrations_are_readable_but_open_no_other_key(base):
         for key in ("/services/web/n1", "/flat/n1", "/n1"):
             expect("setfattr" not in s.register(key), "a warning for " + key)
             expect(may_read(s.root + key), key + " is private")
-        expect(may_read(s.root + "/services/web/earlier"), "an earlier registration is private")
+        expect(not may_read(s.root + "/services/web/earlier"), "a registration has opened one without a mode")
         expect(may_read(s.mount("web", ",prefix=/services/web/") + "/n1"), "it is private on a mount of its directory")
         said = s.register("/mixed/n1")
         expect("/mixed/ also has other keys" in said, "no warning")
@@ -277,38 +277,17 @@ def a_later_key_beside_registrations_stays_private(base):
 
 
 @test(limit=60)
-def leased_keys_are_readable_only_beside_registrations_without_a_mode(base):
-    """`put --lease` stores what `register` of the previous release does."""
+def a_registry_with_the_stored_value_leases_shows_only_keys_with_a_mode(base):
     with site_of(base) as s:
-        s.put("/services/web/old", flags=s.lease())
         s.register("/services/web/n1")
-        s.put("/services/web/restarted", flags=s.lease())
-        s.put("/services/web/password")
-        root, file = s.mount("noopen", ",noopen") + "/services/web/", pathlib.Path(base + "/list")
-        s.run("render", "/services/web/", "--to", str(file), "--each", "{name}", "--once")
-        for names in ([name for name in sorted(os.listdir(root)) if may_read(root + name)], file.read_text().split()):
-            expect_equal(names, ["n1", "old", "restarted"])
-        s.run("del", "/services/web/old")
-        s.run("del", "/services/web/restarted")
-        s.register("/services/web/n2")
+        os.setxattr(s.root + "/services", "user.keelfs-registry", b"leases")
         s.put("/services/web/token", flags=s.lease())
-        expect_equal([name for name in sorted(os.listdir(root)) if may_read(root + name)], ["n1", "n2"])
-
-
-@test(limit=60)
-def the_step_for_going_back_shows_registrations_without_a_mode(base):
-    with site_of(base) as s:
-        s.register("/services/web/n1")
-        manual = (pathlib.Path(__file__).resolve().parents[3] / "docs/operations/UPGRADE.md").read_text()
-        name, value = re.search(r"^setfattr -n (\S+) -v (\S+) /cluster/services$", manual, re.M).groups()
-        os.setxattr(s.root + "/services", name, value.encode())
-        s.put("/services/web/old", flags=s.lease())
         s.register("/services/web/n2")
-        s.put("/services/web/password")
         root, file = s.root + "/services/web/", pathlib.Path(base + "/list")
         s.run("render", "/services/web/", "--to", str(file), "--each", "{name}", "--once")
         for names in ([name for name in sorted(os.listdir(root)) if may_read(root + name)], file.read_text().split()):
-            expect_equal(names, ["n1", "n2", "old"])
+            expect_equal(names, ["n1", "n2"])
+        expect_equal((s.run("closed"), s.run("closed", "--before-restart")), ("/services/\n", ""), "the lists")
 
 
 @test(limit=90)
@@ -334,59 +313,8 @@ def render_treats_a_closed_entry_as_private(base):
             expect_equal(mode(base + "/public"), 0o644, "the file of opened keys")
 
 
-@test(limit=90)
-def an_upgrade_waits_while_entries_would_close(base):
-    """A directory stands in for the mount of the previous release."""
-    with site_of(base) as s:
-        old, settings = pathlib.Path(base + "/old/.keelfs"), pathlib.Path(base + "/machine/etc/default/keelfs")
-        for directory in (old, settings.parent):
-            directory.mkdir(parents=True)
-        settings.write_text("KEELFS_MOUNT=%s\n" % old.parent)
-        (old / "status").write_text("version: 0.11.0\n")
-
-        def check(status, **more):
-            return s.run("closed", "--before-restart", status=status, env={"KEELFS_ROOT": base + "/machine",
-                                                                           "PATH": os.environ["PATH"]}, **more)
-        s.put("/services/web/n1", flags=s.lease())
-        expect_equal(check(0), "")
-        expect(may_read(s.root + "/services/web/n1"), "the registration is private")
-        s.put("/services/password")
-        expect("\n  chmod 755 %s/services/\n" % old.parent in check(1), "a key beside registrations is not listed")
-        s.put("/app/key", "/file")
-        expect("\n  chmod 755 {0}/app/\n  chmod 644 {0}/file\n".format(old.parent) in check(1), "the list")
-        expect("cannot be listed" in check(1, login=("--user", "root:wrong")), "no reason")
-        (old / "status").write_text("version: 0.12.0\n")
-        expect_equal(check(0), "", "after the restart")
-
-
 @test(limit=60)
-def an_upgrade_writes_nothing_to_a_standby(base):
-    """Any write would end a mirror of the previous release, whose checkpoint does not make the members refuse it."""
-    with site_of(base) as s:
-        old, settings = pathlib.Path(base + "/old/.keelfs"), pathlib.Path(base + "/machine/etc/default/keelfs")
-        for directory in (old, settings.parent):
-            directory.mkdir(parents=True)
-        settings.write_text("KEELFS_MOUNT=%s\n" % old.parent)
-        (old / "status").write_text("version: 0.11.0\n")
-
-        def check(checkpoint, status):
-            s.run("txn", input='\nput "\\x00keelfs/standby//" "%s"\n\n\n' % checkpoint)
-            before = s.run("get", "--prefix", "/")
-            said = s.run("closed", "--before-restart", status=status,
-                         env={"KEELFS_ROOT": base + "/machine", "PATH": os.environ["PATH"]})
-            return said, s.run("get", "--prefix", "/") != before
-        following, promoted = "\\x08\\x01", "\\x20\\x01"  # the fields revision and promoted
-        s.put("/services/web/n1", "/leaders/app/77", flags=s.lease())
-        expect_equal(check(following, 0), ("", False), "leased keys")
-        s.put("/app/key")
-        said, has_written = check(following, 1)
-        expect("source, and not here: /app/\n" in said and "chmod" not in said and not has_written, said)
-        said, has_written = check(promoted, 1)
-        expect("chmod 755" in said and has_written, said)
-
-
-@test(limit=60)
-def a_confined_render_keeps_registrations_without_a_mode(base):
+def a_confined_render_keeps_the_leased_keys_that_may_be_public(base):
     with site_of(base) as s:
         s.register("/services/web/new")
         s.put("/services/web/old", "/services/web/private", flags=s.lease())
@@ -402,30 +330,6 @@ def a_confined_render_keeps_registrations_without_a_mode(base):
         file.chmod(0o644)
         s.run(*render, login=("--user", "lb:x"))
         expect_equal((mode(file), file.read_text()), (0o644, "new\nold\n"), "a public file")
-
-
-@test(limit=60)
-def deployments_and_locks_hold_no_upgrade_back(base):
-    with site_of(base) as s:
-        old, settings = pathlib.Path(base + "/old/.keelfs"), pathlib.Path(base + "/machine/etc/default/keelfs")
-        for directory in (old, settings.parent):
-            directory.mkdir(parents=True)
-        (old / "status").write_text("version: 0.11.0\n")
-
-        def check(options, status):
-            settings.write_text("KEELFS_MOUNT=%s\nKEELFS_MOUNT_OPTIONS=%s\n" % (old.parent, options))
-            return s.run("closed", "--before-restart", status=status,
-                         env={"KEELFS_ROOT": base + "/machine", "PATH": os.environ["PATH"]})
-        lease = s.lease()
-        s.put("/deploy/web/stable", "/deploy/web/machines/n1")
-        s.put(*("%s/%x" % (name, int(lease[1], 16)) for name in ("/locks/job", "election")), flags=lease)
-        for options in ("allow_other", "prefix=/deploy/web/,ro", "prefix=/locks/job/"):
-            expect_equal(check(options, 0), "", options)
-        expect_equal(s.run("closed"), "/deploy/\n/locks/\nelection/\n", "what stays closed")
-        s.put("/locks/other")
-        expect("  chmod 755 %s/locks/\n" % old.parent in check("allow_other", 1), "a key beside locks is ignored")
-        said = check("prefix=/locks/,ro", 1)
-        expect("on a member" in said and "  chmod 644 /cluster/locks/other\n" in said, said)
 
 
 if __name__ == "__main__":
