@@ -14,16 +14,13 @@
 #include "lib/kv/attr_record.h"
 
 /* Each change to the format needs a new version, and a new field is read only
- * from that version on. The last release's versions are read: 0.11.0 writes 4
- * to 6. */
-#define FS_CARRY_VERSION_MIN 4
-#define FS_CARRY_NAME_IDS    5 /* fs/core/links.h */
-#define FS_CARRY_PAGES       5 /* fs/file/pages.h */
+ * from that version on. The versions that the last release writes are read. */
+#define FS_CARRY_VERSION_MIN 5
 #define FS_CARRY_PAST_VALUES 6 /* shared values of .keelfs/at */
 #define FS_CARRY_SPARSE      6 /* fs/file/sparse.h */
 #define FS_CARRY_VERSION_MAX 6
 /* For the journal and the terms. */
-#define FS_CARRY_VERSION_USUAL FS_CARRY_PAGES
+#define FS_CARRY_VERSION_USUAL 5
 
 struct fs_carry {
     struct fs *fs;

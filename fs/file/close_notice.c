@@ -324,9 +324,7 @@ void fs_close_notice_save(struct fs_carry *c, struct fs_journal_entry *e)
         container_of(e, struct fs_close_notice, journal);
     CARRY(c, notice->uid);
     CARRY(c, notice->closed_at);
-    if (c->version >= FS_CARRY_NAME_IDS) {
-        CARRY(c, notice->name_id);
-    }
+    CARRY(c, notice->name_id);
     fs_carry_held(c, &notice->node);
 }
 
@@ -337,9 +335,7 @@ void fs_close_notice_load(struct fs_carry *c)
     CARRY(c, uid);
     struct fs_close_notice *notice = notice_load(fs, uid);
     CARRY(c, notice->closed_at);
-    if (c->version >= FS_CARRY_NAME_IDS) {
-        CARRY(c, notice->name_id);
-    }
+    CARRY(c, notice->name_id);
     fs_carry_held(c, &notice->node);
     c->from.failed |= notice->node == NULL;
     list_push(&fs->close_notices, &notice->link);

@@ -383,7 +383,7 @@ static void carry_files(struct fs_carry *c)
 
 void fs_pages_carry(struct fs_carry *c)
 {
-    const bool is_saved = c->version >= FS_CARRY_PAGES && !c->is_journal;
+    const bool is_saved = !c->is_journal;
     list_each (at, &c->fs->handles) {
         struct fs_handle *h = container_of(at, struct fs_handle, link);
         if (c->loads) {
