@@ -6,7 +6,7 @@
 struct client;
 
 /* Returns what the member's last status said. Returns `guess` before the first
- * one, if the status is denied, and for a member of 0.11.0. */
+ * one, if the status is denied, and for stock etcd. */
 bool client_sees_authentication(const struct client *c, bool guess);
 
 #endif

@@ -60,7 +60,7 @@ void outdated_diagnose(struct overview *o)
                 "%s or later\n%s: see \"From older releases\" in the manual's "
                 "UPGRADE.md",
                 m->name,
-                has_known_release(m) ? m->version : "0.10.0 or earlier",
+                has_known_release(m) ? m->version : "before " OLDEST_RELEASE,
                 OLDEST_RELEASE,
                 current_have_quorum
                     ? "stop keelfs on that machine, and upgrade it"

@@ -2,7 +2,7 @@
 #ifndef ADMIN_STATUS_OUTDATED_H
 #define ADMIN_STATUS_OUTDATED_H
 
-#define OLDEST_RELEASE "0.11.0"
+#include "lib/base/oldest_release.h"
 
 struct machine_row;
 struct overview;

@@ -122,8 +122,8 @@ TEST(frame, versions_without_overlap_are_told_apart_from_nonsense)
         uint16_t min, max;
         enum status st;
     } cases[] = {{1, 1, ST_UNSUPPORTED}, /* 0.1.0 */
-                 {3, 7, ST_UNSUPPORTED}, /* 0.10.0 */
-                 {3, 8, ST_OK},          /* 0.11.0 */
+                 {3, 8, ST_UNSUPPORTED}, /* 0.11.0 */
+                 {8, 9, ST_OK},          /* 0.12.0 */
                  {1, UINT16_MAX, ST_OK},
                  {PEER_VERSION_MAX + 1, PEER_VERSION_MAX + 2, ST_UNSUPPORTED},
                  {0, 0, ST_UNSUPPORTED},

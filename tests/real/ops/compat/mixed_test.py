@@ -390,7 +390,7 @@ def warnings(m: Member, words: str) -> list:
 
 @test(limit=300, needs=NEEDS, soak=release.IN_SOAK)
 def a_member_of_an_older_release_is_refused_with_advice(base):
-    old = release.build("0.10.0")
+    old = release.build("0.11.0")
     with Mixed(base, old, old, old) as c:
         early, second, last = c.members
         c.write(c.members)
@@ -433,23 +433,23 @@ def upgrade_machine(m: joined.Installation) -> None:
 def status_names_the_older_majority(_):
     n1, n2, n3 = machines = joined.machines("n1", "n2", "n3")
     for m in machines:
-        m.binary = release.build("0.10.0")
+        m.binary = release.build("0.11.0")
     n1.init()
     for m in (n2, n3):
         m.join(n1, n1.token())
     upgrade_machine(n3)
-    expect_outdated(n3, [n1, n2], "0.10.0", "stop keelfs on all machines")
+    expect_outdated(n3, [n1, n2], "0.11.0", "stop keelfs on all machines")
 
 
 @test(limit=180, soak=release.IN_SOAK)
 def status_names_an_older_learner_and_its_upgrade_suffices(_):
-    """Its request to join is the same as that of 0.11.0, so it is admitted."""
+    """Its request to join is the same as that of 0.12.0, so it is admitted."""
     n1, n2 = joined.machines("n1", "n2")
-    n2.binary = release.build("0.10.0")
+    n2.binary = release.build("0.11.0")
     n1.init()
     n2.set_up("join", n1.address, n1.token())
     n2.launch()
-    expect_outdated(n1, [n2], "0.10.0 or earlier", "stop keelfs on that machine")
+    expect_outdated(n1, [n2], "before 0.12.0", "stop keelfs on that machine")
     upgrade_machine(n2)
     n2.wait_until_ready()
     expect_outdated(n1, [], "", "")

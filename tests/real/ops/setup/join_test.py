@@ -253,7 +253,7 @@ def a_mount_only_machine_gets_its_prefix_until_it_is_removed(_):
     for operation in ("ca-key", "token-create", "issue", "machine-remove", "rotate-begin"):
         expect_equal(n1.ask(operation, web, id=web.id())[0], 403, operation)
     expect_equal(n1.ask("renew", web, id=n1.id())[0], 403, "renewal in another machine's name")
-    _, fields = n1.ask("renew", web, id=web.id(), version="0.11.0", kind="member", name="root", user="root", host="127.0.0.1")
+    _, fields = n1.ask("renew", web, id=web.id(), version="0.12.0", kind="member", name="root", user="root", host="127.0.0.1")
     text = subprocess.check_output(["openssl", "x509", "-noout", "-text"], input=fields["machine.crt"], text=True)
     expect("ca.key" not in fields and "Server" not in text and "Alternative" not in text, text)
     contains(text, "keelfs.machine." + web.id())

@@ -9,7 +9,7 @@ import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from harness import crowd, release, rig, tap
+from harness import crowd, rig, tap
 from harness.browser import Browser
 from harness.joined import machines
 from harness.ports import free_ports
@@ -29,9 +29,8 @@ def names(member):
 
 
 @test(limit=180)
-def machines_join_beyond_1_MiB_beside_a_member_of_the_previous_release(_):
+def machines_join_beyond_1_MiB_of_roles(_):
     n1, n2, web = machines("n1", "n2", "web")
-    n2.binary = release.build()
     n2.join(n1, n1.init()[0])
     n1.run("role", "add", "large")
     for number in range(14):

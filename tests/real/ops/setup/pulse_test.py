@@ -44,7 +44,7 @@ class Caller:
     """Makes a machine's calls by hand."""
 
     def __init__(self, member, machine):
-        self.member, self.machine, self.fields = member, machine, dict(site=1, uptime=1000, version=b"0.11.0")
+        self.member, self.machine, self.fields = member, machine, dict(site=1, uptime=1000, version=b"0.12.0")
         context = joined.context(member, machine)
         context.set_alpn_protocols(["h2"])
         self.connection = h2.Connection(member.port, preface=False)
@@ -52,7 +52,7 @@ class Caller:
         self.connection.send(h2.PREFACE + h2.frame(h2.SETTINGS, 0, 0))
 
     def renew(self):
-        code, r = self.member.ask("renew", self.machine, id=self.machine.id(), version="0.11.0",
+        code, r = self.member.ask("renew", self.machine, id=self.machine.id(), version="0.12.0",
                                   **{"machine.crt": self.machine.certificate()})
         expect_equal(code, 200, str(r))
         self.fields.update({name: int(r[name]) for name in ("files", "record", "expires")})
@@ -224,7 +224,7 @@ def a_flood_of_pulses_stays_off_the_links_between_members(_):
     before, began = total(n1, "etcd_network_peer_sent_bytes_total"), time.monotonic()
     for site in range(1, 1501):
         caller.pulse(site=site, services=b"x" * 1024)
-    tap.wait_until(lambda: reported(n2, web).get("version") == "0.11.0", 30, "the sighting on n2")
+    tap.wait_until(lambda: reported(n2, web).get("version") == "0.12.0", 30, "the sighting on n2")
     sent = total(n1, "etcd_network_peer_sent_bytes_total") - before
     expect(sent < 10000 + 3000 * (time.monotonic() - began), "n1 has sent %d bytes" % sent)
 
