@@ -7,7 +7,7 @@
 #include "cmd/ctl/message.h"
 #include "cmd/local/local_machine.h"
 #include "cmd/local/units.h"
-#include "cmd/share/conversion.h"
+#include "cmd/share/bind_mount.h"
 #include "cmd/share/daemons.h"
 #include "cmd/share/packages.h"
 #include "cmd/share/roots.h"
@@ -215,7 +215,7 @@ bool existing_remove(const char *name)
                                  buf_text(&reload)),
         .is_silent = true});
     share_drop_in_write(name, BYTES_NONE);
-    conversion_unorder(name);
+    bind_mount_remove_drop_ins(name);
     records_init(&records, name);
     records_forget(&records);
     packages_remove_hooks();

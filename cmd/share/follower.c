@@ -8,11 +8,13 @@
 #include <sys/inotify.h>
 #include <unistd.h>
 
+#include "admin/status/outdated.h"
 #include "cmd/common/job.h"
 #include "cmd/common/systemd.h"
 #include "cmd/ctl/message.h"
 #include "cmd/local/local_machine.h"
 #include "cmd/share/authors.h"
+#include "cmd/share/bind_mount.h"
 #include "cmd/share/check.h"
 #include "cmd/share/findings.h"
 #include "cmd/share/owners_monitor.h"
@@ -59,11 +61,77 @@ void follower_notify(bool is_ready, const char *format, ...)
 static void announce(struct follower *f)
 {
     const struct share_root *root = f->runner->settings.roots;
+    if (f->runner->has_old_files) {
+        return;
+    }
     if (!f->has_announced) {
         follower_notify(true, SHARE_SHARING "%s as %s", root->source,
                         root->local);
     }
     f->has_announced = true;
+}
+
+/* --- the files from before sharing (bind_mount.h) --- */
+
+/* The service is ordered after this unit, and so waits until it is ready. But
+ * keelfs may itself wait for a service that starts early, such as a firewall.
+ */
+static void hold_service_back(const struct share_settings *s)
+{
+    scoped_arena arena = {0};
+    struct units daemons;
+    bool starts_early = false;
+    (void)daemons_read(&arena, s->units, &daemons);
+    for (size_t i = 0; i < daemons.count; i++) {
+        starts_early |= daemons.all[i].starts_early;
+    }
+    follower_notify(starts_early, SHARE_LACKING "%s", s->roots[0].source);
+    if (!starts_early) {
+        ctl_note("this machine's disk has the files of %s from before sharing, "
+                 "so %s does not start until the shared ones are installed; to "
+                 "start it anyway, stop %s",
+                 s->roots[0].local, s->units, s->share);
+    }
+}
+
+/* A running service is better off with the bind mount, for as long as the
+ * shared files cannot be fetched. */
+static enum status uncover_old_files(const struct share_settings *s,
+                                     struct fault *reterr)
+{
+    static const char field[] = "\nversion: ";
+    scoped_buf status = {0};
+    (void)!file_read(s->mount, ".keelfs/status", &status, NULL);
+    const char *version = strstr(buf_text(&status), field);
+    if (version == NULL || release_is_outdated(version + strlen(field)) ||
+        !source_is_reachable(s->mount)) {
+        return fault_set(reterr, ST_NO_LEADER,
+                         "the mount at %s does not work, or runs a release "
+                         "before " OLDEST_RELEASE,
+                         s->mount);
+    }
+    return bind_mount_remove(s, reterr);
+}
+
+/* The shared files are installed. A daemon that runs already has loaded an
+ * earlier version of them, so the next round reloads it. */
+static enum status release_service(struct follower *f, struct fault *reterr)
+{
+    struct runner *r = f->runner;
+    scoped_arena arena = {0};
+    struct units daemons;
+    bool may_run = !daemons_read(&arena, r->settings.units, &daemons);
+    for (size_t i = 0; i < daemons.count; i++) {
+        may_run |= !unit_is_inactive(&daemons.all[i]);
+    }
+    r->world.ledger.needs_reload |= may_run;
+    enum status st = records_save(&r->records, &r->world.ledger, reterr);
+    st = st == ST_OK ? bind_mount_forget(&r->settings, reterr) : st;
+    if (st == ST_OK) {
+        r->has_old_files = false;
+        announce(f);
+    }
+    return st;
 }
 
 /* --- orders --- */
@@ -123,7 +191,9 @@ static enum status open_share(struct follower *f, struct fault *reterr)
     if (unlink(share_departure(r->settings.name, departure)) == 0) {
         records_forget(&r->records); /* it has a new cluster */
     }
-    const enum status st = runner_open(r, reterr);
+    enum status st =
+        r->has_old_files ? uncover_old_files(&r->settings, reterr) : ST_OK;
+    st = st == ST_OK ? runner_open(r, reterr) : st;
     if (st != ST_OK) {
         return st;
     }
@@ -139,14 +209,14 @@ static enum status open_share(struct follower *f, struct fault *reterr)
     return ST_OK;
 }
 
-/* A source that a joined machine misses returns only by a command. */
+/* A source that this machine has shared before returns only by a command. */
 static enum status seed(struct runner *r, size_t root, struct fault *reterr)
 {
     struct ledger *l = &r->world.ledger;
     const uint32_t bit = UINT32_C(1) << root;
-    const bool is_wanted = (l->joined & bit) == 0
-                               ? !l->has_had_service || l->joined != 0
-                               : r->world.memory.order == ORDER_PUBLISH;
+    const bool is_new = (l->joined & bit) == 0 && !r->has_old_files;
+    const bool is_wanted = is_new ? !l->has_had_service || l->joined != 0
+                                  : r->world.memory.order == ORDER_PUBLISH;
     if (!is_wanted || !seeding_is_due(&r->source, root)) {
         return ST_OK;
     }
@@ -217,6 +287,12 @@ static enum round_result run_round(struct follower *f)
     const enum round_result result = round_run(&r->world);
     if (result == ROUND_FAILED) {
         r->local.due_ns = 0;
+    }
+    const bool has_shared_files =
+        result == ROUND_DECIDED && r->world.decision.state == SHARE_IDLE;
+    if (r->has_old_files && has_shared_files && r->failure == ST_OK) {
+        r->failure = release_service(f, &r->why);
+        return r->failure != ST_OK ? ROUND_FAILED : ROUND_WORKED;
     }
     return r->failure != ST_OK ? ROUND_FAILED : result;
 }
@@ -399,13 +475,18 @@ void follower_run(struct runner *r)
 {
     struct follower f = {.runner = r};
     watch_local_files(r);
+    if (r->has_old_files) {
+        hold_service_back(&r->settings);
+    }
     /* Scripts expect the first copy to exist once the unit has started. */
     if (records_exist(&r->records) || systemctl_system_is_changing()) {
         announce(&f);
     }
     check_prove(&r->settings);
     for (;;) {
-        if (packages_are_changing(&r->records, r->settings.name)) {
+        /* dpkg may be waiting for the start of a service that is held back. */
+        if (!r->has_old_files &&
+            packages_are_changing(&r->records, r->settings.name)) {
             f.packaging_ns =
                 f.packaging_ns != 0 ? f.packaging_ns : job_now_ns();
             announce(&f);

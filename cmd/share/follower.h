@@ -9,7 +9,7 @@
 void follower_notify(bool is_ready, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 /* The runner is initialized. The unit is ready before the first reload at the
- * latest. */
+ * latest, and not while the disk has the files from before sharing. */
 [[noreturn]] void follower_run(struct runner *r);
 
 #endif

@@ -28,25 +28,12 @@ enum share_owners owners_of(const char *source)
     return found;
 }
 
-/* A mount of 0.11.0 takes every mark for `names`, so a directory gets `numbers`
- * only where the lack of a mark would not mean the same. */
 int owners_mark(int directory_fd, enum share_owners form)
 {
     char handle[32];
-    enum share_owners unmarked;
-    const int error = owners_read_default(directory_fd, &unmarked);
     const char *value =
         form == OWNERS_NAMES ? FS_OWNERS_VALUE : FS_OWNERS_NUMBERS;
     (void)snprintf(handle, sizeof handle, "/proc/self/fd/%d", directory_fd);
-    if (error != 0) {
-        return error;
-    }
-    if (form == OWNERS_NUMBERS && unmarked == OWNERS_NUMBERS) {
-        return removexattr(handle, FS_OWNERS_NAME) == 0 || errno == ENODATA ||
-                       errno == EOPNOTSUPP
-                   ? 0
-                   : errno;
-    }
     return setxattr(handle, FS_OWNERS_NAME, value, strlen(value), 0) == 0
                ? 0
                : errno;
@@ -86,7 +73,7 @@ static int find_change(const struct conversion *c, const struct owned_file *f,
     enum share_owners mark = c->to;
     uint32_t stored[ACCOUNT_KINDS] = {0};
     int error = S_ISDIR(f->attr.st_mode) ? owners_read_mark(f->fd, &mark) : 0;
-    if (error == ENODATA) { /* names are always marked, for mounts of 0.11.0 */
+    if (error == ENODATA) { /* a share with names always gets a mark */
         mark = OWNERS_NUMBERS;
         error = c->to == OWNERS_NUMBERS ? owners_read_default(f->fd, &mark) : 0;
     }

@@ -286,6 +286,10 @@ static bool read_service(struct share_world *w)
     struct runner *r = runner_of(w);
     struct fault why;
     runner_name_daemons(r);
+    if (r->has_old_files) {
+        w->facts.service = SERVICE_OFF;
+        return true;
+    }
     return reload_survey(&r->reload, &w->facts) ||
            succeeds(r,
                     fault_set(&why, ST_IO, "cannot ask systemd about %s",
@@ -311,7 +315,8 @@ enum status runner_read(struct runner *r, struct fault *reterr)
 
 /* --- changing files --- */
 
-const char *runner_copies(struct runner *r)
+/* Returns the directory for copies of replaced files, and publishes it. */
+static const char *choose_copies(struct runner *r)
 {
     char date[32] = "";
     struct tm parts;
@@ -336,7 +341,7 @@ static bool keep_copies(struct runner *r, const struct side *s,
         has_one |= steps->all[i].keeps_copy;
     }
     if (has_one) {
-        ctl_note("saving the files that are replaced in %s", runner_copies(r));
+        ctl_note("saving the files that are replaced in %s", choose_copies(r));
     }
     return succeeds(r, stage_keep_copies(s, steps, r->copies, &why), &why);
 }
@@ -415,6 +420,9 @@ static bool has_changed(void *runner)
 static enum outcome load(struct share_world *w, struct load_request request)
 {
     struct runner *r = runner_of(w);
+    if (r->has_old_files) {
+        return OUTCOME_NONE;
+    }
     request.restarts |= reload_restarts(&r->reload);
     request.grace_ns = r->settings.has_trial ? request.grace_ns : 0;
     announce_trial(r, request.restarts);

@@ -32,6 +32,11 @@ struct runner {
     int64_t refused_ns;
     bool has_described; /* the board has been given the share's paths */
 
+    /* The disk has the files from before sharing (bind_mount.h). The rules then
+     * see a stopped service, so that they install the shared files without a
+     * reload, and a failure cannot give the service the old ones. */
+    bool has_old_files;
+
     /* The first failure of this round; ST_OK if there was none. */
     enum status failure;
     struct fault why;
@@ -49,8 +54,6 @@ void runner_fini(struct runner *r);
 void runner_name_daemons(struct runner *r);
 /* Reads both sides. */
 enum status runner_read(struct runner *r, struct fault *reterr) MUST_USE;
-/* Returns the directory for copies of replaced files, and publishes it. */
-const char *runner_copies(struct runner *r);
 /* Writes the files of state.h. */
 void runner_publish(struct runner *r);
 

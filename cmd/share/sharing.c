@@ -7,8 +7,8 @@
 
 #include "cmd/ctl/message.h"
 #include "cmd/local/local_machine.h"
+#include "cmd/share/bind_mount.h"
 #include "cmd/share/commands.h"
-#include "cmd/share/conversion.h"
 #include "cmd/share/existing.h"
 #include "cmd/share/follower.h"
 #include "cmd/share/packages.h"
@@ -16,8 +16,6 @@
 #include "cmd/share/state.h"
 #include "lib/base/dir.h"
 #include "lib/base/text.h"
-
-#define RETRY_MS_CONVERSION 2000
 
 static struct share_settings read_settings(struct arena *arena,
                                            const char *name)
@@ -44,63 +42,6 @@ static bool is_leaving(const struct share_settings *s)
 {
     char path[PATH_MAX];
     return access(share_departure(s->name, path), F_OK) == 0;
-}
-
-/* --- a bound share --- */
-
-static bool has_loaded_all(const char *name)
-{
-    scoped_buf state = {0};
-    share_state_read("", name, SHARE_STATE, &state);
-    return fields_has(&state, "change", "") && fields_has(&state, "busy", "");
-}
-
-static bool any_daemon_starts_early(const struct share_settings *s)
-{
-    scoped_arena arena = {0};
-    struct units daemons;
-    bool does = false;
-    (void)daemons_read(&arena, s->units, &daemons);
-    for (size_t i = 0; i < daemons.count; i++) {
-        does |= daemons.all[i].starts_early;
-    }
-    return does;
-}
-
-/* The service waits for this unit, and so does not start on outdated files.
- * keelfs may itself be waiting for an early service, which is reloaded later.
- */
-static void convert_at_start(const struct share_settings *s)
-{
-    const bool is_early = any_daemon_starts_early(s);
-    struct fault why, last = {""};
-    follower_notify(is_early, SHARE_LACKING "%s", s->roots[0].source);
-    while (conversion_run(s, !is_early && has_loaded_all(s->name), &why) !=
-           ST_OK) {
-        if (strcmp(why.text, last.text) != 0) {
-            ctl_warn(
-                "%s; to start %s on its files from before sharing, stop %s",
-                why.text, s->units, s->share);
-        }
-        last = why;
-        machine_sleep_ms(RETRY_MS_CONVERSION);
-    }
-}
-
-/* If that fails, the next start converts it. Until then, the service must not
- * see its files from before sharing. */
-static void convert_at_stop(const struct share_settings *s)
-{
-    struct fault why;
-    if (conversion_run(s, has_loaded_all(s->name), &why) == ST_OK) {
-        return;
-    }
-    if (share_is_enabled(s) && !is_leaving(s)) {
-        ctl_warn("%s, so it stays a bind mount", why.text);
-    } else {
-        ctl_warn("%s, so it has its files from before sharing", why.text);
-        ctl_check(conversion_unbind(s, &why), &why);
-    }
 }
 
 /* --- the unit --- */
@@ -156,9 +97,7 @@ static enum status check_roots(const struct runner *r, struct arena *arena,
         ctl_fail(CTL_ERROR, "%s", why.text);
     }
     take_back(name);
-    if (conversion_is_due(&s)) {
-        convert_at_start(&s);
-    }
+    runner.has_old_files = bind_mount_has_left_old_files(&s);
     begin_state(&runner);
     follower_run(&runner);
 }
@@ -179,11 +118,16 @@ static int stop(const char *name)
 {
     scoped_arena arena = {0};
     const struct share_settings s = read_settings(&arena, name);
+    const bool has_ended = is_leaving(&s) || !share_is_enabled(&s);
+    struct fault why;
     take_back(name);
-    if (conversion_is_bound(&s)) {
-        convert_at_stop(&s);
+    /* Otherwise the service keeps the bind mount until the next start. */
+    if (has_ended && bind_mount_exists(&s)) {
+        ctl_warn("%s has its files from before sharing again",
+                 s.roots[0].local);
+        ctl_check(bind_mount_remove(&s, &why), &why);
     }
-    if (is_leaving(&s) || !share_is_enabled(&s)) {
+    if (has_ended) {
         withdraw(&s);
     }
     if (is_leaving(&s)) {

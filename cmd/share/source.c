@@ -258,16 +258,6 @@ static int read_listed(struct source *s, const struct source_list *list,
     return error;
 }
 
-int source_read_tree(struct source *s)
-{
-    struct source_list list = {0};
-    scoped_buf key = {0};
-    int error = source_list_walk(&s->side, 0, &list);
-    error = error == 0 ? read_listed(s, &list, &key) : error;
-    arena_fini(&list.arena);
-    return error;
-}
-
 /* --- keeping up --- */
 
 /* A new account changes the owners that the mount shows, without an event. */

@@ -35,9 +35,6 @@ void source_close(struct source *s);
 /* Brings the ledger's shared versions and the board up to date. */
 enum status source_refresh(struct source *s, struct fault *reterr) MUST_USE;
 
-/* Only reads the first root, which may lie in .keelfs/at. It needs no
- * source_open(). Returns 0 or an errno. */
-int source_read_tree(struct source *s);
 /* Whether the machine's accounts have changed since source_refresh(). */
 bool source_has_new_accounts(const struct source *s);
 

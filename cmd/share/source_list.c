@@ -99,7 +99,7 @@ static int walk(struct place at, struct buf *key, int depth,
     return error != 0 || is_leaf ? error : dir.error;
 }
 
-int source_list_walk(const struct side *s, size_t root, struct source_list *to)
+static int walk_root(const struct side *s, size_t root, struct source_list *to)
 {
     scoped_buf key = {0};
     buf_append_byte(&key, (uint8_t)('A' + root));
@@ -110,9 +110,8 @@ int source_list_walk(const struct side *s, size_t root, struct source_list *to)
     return walk(at, &key, 0, to);
 }
 
-/* The keys cannot be listed if the directory is missing or very large, if the
- * machine's roles deny it a part, or on a mount of 0.11.0, which takes the name
- * for that of an empty log (EAGAIN). A mount point exists even without a key.
+/* The keys cannot be listed if the directory is missing or very large, or if
+ * the machine's roles deny it a part. A mount point exists even without a key.
  */
 static int list_directory(const struct source *s, const char *directory,
                           struct source_list *to)
@@ -121,15 +120,14 @@ static int list_directory(const struct source *s, const char *directory,
     const int failure =
         change_log_list(s->mount, directory, note_key, &listing);
     const bool walks = failure == EFBIG || failure == EACCES ||
-                       failure == EINVAL || failure == EAGAIN ||
-                       side_is_missing(failure);
+                       failure == EINVAL || side_is_missing(failure);
     int error = walks ? 0 : failure;
     for (size_t i = 0; i < s->side.ledger->roots_count && error == 0; i++) {
         if (strcmp(s->roots[i].directory, directory) != 0) {
             continue;
         }
         if (walks) {
-            error = source_list_walk(&s->side, i, to);
+            error = walk_root(&s->side, i, to);
         } else if (strcmp(side_root(&s->side, i), s->mount) == 0) {
             add_path(to, i, "", REVISION_NONE);
         }

@@ -20,10 +20,8 @@ struct source_list {
     int64_t board_revision;  /* of the marker that has the board */
 };
 
-/* These return 0 or an errno. The first takes one request for each directory
- * that holds roots. Where that fails, it uses the second, which finds no
- * revisions. */
+/* Takes one request for each directory that holds roots. Where that fails, it
+ * walks the tree, which finds no revisions. Returns 0 or an errno. */
 int source_list_all(const struct source *s, struct source_list *to);
-int source_list_walk(const struct side *s, size_t root, struct source_list *to);
 
 #endif

@@ -197,8 +197,8 @@ TEST(ledger, files_of_editors_and_packages_are_scratch)
     EXPECT(!name_is_scratch("a.conf") && !name_is_scratch(".htaccess"));
 }
 
-/* Machines of 0.11.0 compare it with theirs. Its inventory_summarize() gives
- * these numbers for the same tree. */
+/* Stored verdicts have it, and other releases compare it with theirs. 0.11.0
+ * has stored these numbers for the same tree. */
 TEST(ledger, the_version_has_a_fixed_formula)
 {
     struct ledger l = {.roots = {app}, .roots_count = 1};

@@ -32,7 +32,7 @@ TEST(verdict, each_code_and_field_is_read)
     EXPECT_INT(parse("timed-out a 0 0 0 0 0").outcome, OUTCOME_TIMED_OUT);
 }
 
-/* That is all that 0.11.0 writes. */
+/* That is all that 0.11.0 has stored. */
 TEST(verdict, a_claim_may_lack_the_last_verdict)
 {
     const struct verdict v = parse("trying web-1 ff 1a 2b 300 4");
@@ -54,7 +54,6 @@ static void expect_format(const struct verdict *v, const char *wanted)
     EXPECT_TEXT(buf_text(&again), wanted);
 }
 
-/* 0.11.0 reads the first seven words. */
 TEST(verdict, the_last_verdict_stands_during_a_claim)
 {
     struct verdict v = {.outcome = OUTCOME_GOOD,

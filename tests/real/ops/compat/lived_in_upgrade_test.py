@@ -21,8 +21,6 @@ ASKER = """while sleep 0.3; do
     for port in %s; do curl -fsS -o /dev/null localhost:$port 2>&1 | sed "s/^/$(date +%%T) /" >>/root/outages; done
 done
 """ % " ".join(str(port) for _, port, _ in DAEMONS.values())
-# UPGRADE.md's last step of going back, without the election, which hand_over() restarts.
-BACK = "rm -f /etc/dpkg/dpkg.cfg.d/keelfs-share; systemctl try-restart keelfs-{agent,register,render,share}@'*'"
 DAEMON_PIDS = "systemctl show -P MainPID " + " ".join(DAEMONS)
 
 
@@ -56,8 +54,7 @@ def expect_no_outage(pids):
 
 def install_packages(paths, m):
     m.put_packages(paths)
-    if "Then confirm with" in m.say("apt-get install -qy --allow-downgrades /tmp/new/*.deb 2>&1 && rm -r /tmp/new"):
-        m.say("systemctl try-restart keelfs keelfs-mount 'keelfs-agent@*' 'keelfs-render@*' keelfs-report")
+    m.say("apt-get install -qy --allow-downgrades /tmp/new/*.deb 2>&1 && rm -r /tmp/new")
 
 
 def install_program(path, m):
@@ -104,7 +101,7 @@ def roll(c, install):
             c.probe()  # with members of both releases
             edit_daemons(c, c.n3)
     for m in c.all:
-        m.say("systemctl restart 'keelfs-agent@*' 'keelfs-register@*'" if before == release.PREVIOUS else BACK)
+        m.say("systemctl try-restart keelfs-{agent,register,render}@'*'")
     for m in c.n1, c.standby:
         m.eventually("keelfs status | grep -wF %s && ! keelfs status | grep -wF %s" % (version(m), before))
     await_writes(c)
@@ -122,7 +119,6 @@ def upgrade_and_go_back(base, install, previous, current):
     for m in *c.all, c.standby:
         m.eventually("keelfs status", 120)
     known = {m: problems(m) for m in (*c.all, c.standby)}
-    c.n1.say("chmod 755 /cluster/services")  # the changelog's step, because it has a key that is no registration
     for step, files in ("upgrade", current), ("go back", previous):
         tap.note("=== " + step)
         roll(c, functools.partial(install, files))

@@ -1,8 +1,7 @@
 #!/usr/bin/env -S PYTHONPATH=tests python3
 # test: "real catalogue upgrade" tier=soak seconds=1800 online release=upgrade
 """A cluster of the previous release with real services is upgraded, taken back, upgraded again and taken back again,
-while every machine writes. Each upgrade converts two bound shares. The steps are those of UPGRADE.md for the static
-program. The output is a transcript."""
+while every machine writes. The steps are those of UPGRADE.md for the static program. The output is a transcript."""
 
 import concurrent.futures
 import contextlib
@@ -19,7 +18,7 @@ from harness.service_fleet import OTHERS_NUMBER, ServiceFleet, Settings
 from harness.system_image import Image
 from harness.tap import expect, expect_equal
 
-SERVICES = dataclasses.replace(catalogue.read("nginx"), title="several", packages="nginx redis-server haproxy attr")
+SERVICES = dataclasses.replace(catalogue.read("nginx"), title="several", packages="nginx redis-server haproxy")
 PATIENCE = 60
 LIMIT = 1500
 AVAILABLE = " --mount-options consistency=available"
@@ -34,14 +33,7 @@ AGENT = """keelfs agent add haproxy --directory /etc/haproxy --install files --c
 REGISTRATION = "KEY=/services/web/{0}\nVALUE={0}:80\nHEALTH=curl -fs http://localhost/\nFALL=3\n"
 RENDERING = "PREFIX=/services/web/\nTO=/var/lib/pool\nEACH={name} {value}\nRELOAD=systemctl try-reload-or-restart haproxy\n"
 ELECTION = "keelfs-leader@redis-server"
-BACK = """rm -f /etc/dpkg/dpkg.cfg.d/keelfs-share
-setfattr -n user.keelfs-registry -v leases /cluster/services
-systemctl try-restart keelfs-{agent,guard,leader,register,render,share}@'*' keelfs-report"""
-SHARES = "nginx", "redis"
 SECOND_PATH = "/etc/logrotate.d/nginx"  # a change in /etc/default would restart nginx, which must stay up
-IS_CONVERTED = """! findmnt /etc/nginx && ! findmnt /etc/redis && ! compgen -G '/etc/systemd/system.attached/*/keelfs-share@*' &&
-test ! -e /etc/systemd/system/keelfs-seeded &&
-[[ -z $(systemctl -q list-units --state=active 'keelfs-order@*' 'keelfs-reload@*.path') ]]"""
 IS_IDLE = "! keelfs status | grep 'tries a change'"
 NGINX_PID = "systemctl show -P MainPID nginx"
 OUTDATED = "for p in /proc/[0-9]*; do [[ $(readlink $p/exe) != *'keelfs (deleted)' ]] || cat $p/cgroup; done"
@@ -173,7 +165,7 @@ class ServicesInUse:
         self.expect_nginx(before)
 
     def typos(self, new, old):
-        """A typo on either release stays off the other's daemons, and off the disks of the newer one."""
+        """A typo on either release stays off the other's daemons and disks."""
         for m, other in (new, old), (old, new):
             m.say("spoil")
             until("the warning on " + m.name, lambda: "share_held_back" in m.warnings())
@@ -284,10 +276,8 @@ class ServicesInUse:
         machine_writers.await_writes(self)
         pid = m.must(NGINX_PID)
         output = m.say("/root/%s/keelfs install" % which)
-        if which == "new":
-            m.eventually(IS_CONVERTED)
-            m.say("diff -r --no-dereference /cluster/etc/nginx /etc/nginx && test -s /etc/redis/redis.conf")
-            expect_equal(m.must(NGINX_PID), pid, "the process of nginx after the conversion")
+        m.say("diff -r --no-dereference /cluster/etc/nginx /etc/nginx && test -s /etc/redis/redis.conf")
+        expect_equal(m.must(NGINX_PID), pid, "the process of nginx after the installation")
         m.say("systemctl restart " + ("keelfs" if m in self.members else "keelfs-mount"))
         m.eventually("keelfs status")
         return re.findall(r"systemctl restart (keelfs-\w+@\S+|keelfs-report\S*)", output)
@@ -328,30 +318,20 @@ def upgrade_the_units_last(s):
 def go_back(s):
     s.stage("go back")
     for m in s.all:
-        for name in SHARES:
-            m.say("keelfs share %s --publish" % name)
-    for m in s.all:
-        s.install(m, "old")
-        m.say(BACK)
-        m.eventually("findmnt /etc/nginx && findmnt /etc/redis")
+        s.restart_units(m, s.install(m, "old"))
         if m is s.n2:
             s.check("two members are old", (s.web, s.n1))
     s.expect_programs()
 
 
-def use_new_commands(s):
-    s.stage("the new commands")
+def add_second_path(s):
+    s.stage("a second path")
     for m in s.all:
         m.say("keelfs share nginx --directory %s --yes" % SECOND_PATH)
     s.n2.say("echo '# shared' >>%s && keelfs share nginx --publish" % SECOND_PATH)
     for m in s.all:
         m.eventually("grep -x '# shared' " + SECOND_PATH)
     s.n3.eventually("keelfs status --everywhere")
-
-
-def drop_second_path(s):
-    for m in s.all:
-        m.say("keelfs share --stop nginx --directory " + SECOND_PATH)
 
 
 def reboot(s):
@@ -377,11 +357,10 @@ def real_services_survive_upgrades_and_going_back(base):
         go_back(s)
         s.check("taken back", (s.n1, s.n3))
         upgrade_the_units_last(s)
-        use_new_commands(s)
+        add_second_path(s)
         s.check("upgraded again", (s.web, s.n1))
-        drop_second_path(s)
         go_back(s)
-        s.check("taken back after the new commands", (s.n2, s.web))
+        s.check("taken back with the second path", (s.n2, s.web))
         reboot(s)
 
 

@@ -66,9 +66,11 @@ def so_does_that_of_a_share_that_an_earlier_release_has_enabled(base):
     packaged.install_packages(previous_packages(base, "0.9.0"))
     for m in ms:
         share(m)
+        m.say("systemctl stop %s keelfs" % SHARE)  # as UPGRADE.md says
     static.install_program()
     packaged.install_packages(current_packages())
     for m in ms:
+        m.say("systemctl start keelfs " + SHARE)
         remove_and_boot(m)
     packaged.say("dpkg --purge keelfs-server keelfs && ! find /etc/systemd | grep keelfs")
 

@@ -6,7 +6,7 @@ import contextlib
 import os
 import re
 
-from harness import cached, release, remote, rig, tap
+from harness import cached, remote, rig, tap
 from harness.calls import put, read, read_or_none, revision
 from harness.member import Member, standalone
 from harness.shares import Share
@@ -16,10 +16,9 @@ TRACE = "/traces/share"  # beside the shared directory, each line would be an ev
 
 
 @contextlib.contextmanager
-def mounted(base, program=None):
+def mounted(base):
     rig.need_root("a share")
     with contextlib.closing(Member(base=base, mounts=("a",))) as node:
-        node.binary = program
         node.start()
         yield node.mounts[0]
 
@@ -113,20 +112,6 @@ def a_source_that_vanishes_right_after_its_first_copy_is_reported(base):
             os.rename(root + "/gone", root + "/app")
             tap.wait_until(lambda: not share.problems(), 15, "the end of the problem")
             expect_equal(share.read("conf"), b"0")
-
-
-@test(limit=900)  # the first run builds that release
-def a_share_works_on_a_mount_of_0_11(base):
-    """After an upgrade, the share restarts before the mount does."""
-    with mounted(base, release.build("0.11.0")) as root:
-        fill(root, "app/conf")
-        with Share(base, root, root + "/app", base + "/etc") as share:
-            expect(share.starts(), share.output())
-            share.settle()
-            for n, top in enumerate((share.source, share.directory), 1):
-                put(top + "/conf", b"%d" % n)
-                share.reload("an edit in " + top)
-                expect_equal((share.read("conf"), read(share.source + "/conf")), (b"%d" % n,) * 2)
 
 
 @test(limit=60)
