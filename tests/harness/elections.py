@@ -1,14 +1,12 @@
 """Elected services on machines under systemd: their units, their faults, and where they run."""
 
 import contextlib
-import json
 import pathlib
 import re
 import threading
 
 from harness import packages, tap
 from harness.fleet import Fleet
-from harness.machines import KEELFS
 from harness.tap import expect_equal
 from torture import wires
 from torture.wires import Wires
@@ -61,8 +59,7 @@ class Election:
     def settle(self):
         self.net.heal()
         for m in self.ms:
-            m.eventually("test $(%s get --prefix /leaders/%s/ --print-value-only | sort -u | wc -l) = 3"
-                         % (KEELFS, self.service))
+            m.eventually("test $(keelfs get --prefix /leaders/%s/ --print-value-only | sort -u | wc -l) = 3" % self.service)
         expect_equal(self.overlaps, set(), "the machines that ran the service together")
         return self.leader()
 
@@ -105,7 +102,7 @@ def lone_machine(base, units):
     m.install_program()
     for name, text in units.items():
         m.put("/etc/systemd/system/%s.service" % name, text)
-    m.say(KEELFS + " init --tokens 0 >/dev/null")
+    m.say("keelfs init --tokens 0 >/dev/null")
     return m
 
 
@@ -116,7 +113,7 @@ def put_unit(m, name, settings):
 def runs(m, name):
     """A service runs if its cgroup has a `sleep 1d` or a socket proxy, or if /run/NAME.up exists."""
     with contextlib.suppress(OSError):
-        if pathlib.Path("/proc", m.first, "root/run", name + ".up").exists():
+        if m.path("/run/%s.up" % name).exists():
             return True
         pids = pathlib.Path(m.group, "system.slice", name + ".service", "cgroup.procs").read_text().split()
         return any(re.search("sleep\0001d|proxyd", pathlib.Path("/proc", pid, "cmdline").read_text()) for pid in pids)
@@ -128,13 +125,13 @@ def await_leader(ms, name):
 
 
 def problem(m):
-    found = json.loads(m.run(KEELFS + " status -w json; true"))["problems"]
+    found = m.status()["problems"]
     return "\n".join(p["text"] for p in found if p["code"] == "elected_service_failed")
 
 
 def await_problem(m, *parts):
     tap.wait_until(lambda: all(part in problem(m) for part in parts), 90, "a problem with %s" % (parts,), pause=0.5)
-    m.say("! %s status" % KEELFS)
+    m.say("! keelfs status")
 
 
 def await_no_problem(m):

@@ -43,7 +43,6 @@ exec env -i container=keelfs PATH=/usr/sbin:/usr/bin:/sbin:/bin \
 
 # As Debian's installer writes it.
 HOSTS = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n"
-KEELFS = "/usr/local/bin/keelfs"  # where `keelfs install` puts the program
 COMMAND_SECONDS = 90
 
 
@@ -215,6 +214,12 @@ class Machine:
         """Runs a command on a terminal, and answers its questions with yes."""
         self.say("while sleep 1; do echo y; done | script -qec %s /dev/null" % shlex.quote(command))
 
+    def follow(self, fix, *beginnings):
+        """Runs the commands of a problem's fix that begin with these words. Those of keelfs may ask questions."""
+        for beginning in beginnings:
+            run = self.confirm if beginning.startswith("keelfs") else self.say
+            run(re.search(re.escape(beginning) + "[^;]*", fix)[0])
+
     def main_pid(self, unit="keelfs"):
         return self.must("systemctl show -P MainPID " + unit)
 
@@ -260,10 +265,16 @@ class Machine:
         """Runs a join command that another machine has printed."""
         return self.say(self.program + command.removeprefix("keelfs"), "enabled and running")
 
+    def status(self):
+        """Returns the report of `keelfs status`."""
+        status, output = self.attempt("keelfs status -w json 2>/dev/null")
+        tap.expect(output.startswith("{"), "keelfs status on %s ended with %d" % (self.name, status))
+        return json.loads(output)
+
     def warnings(self):
         """Returns the text for each code of a problem in `keelfs status` that is more than a note."""
-        status, output = self.attempt("keelfs status -w json 2>/dev/null")
-        if not output.startswith("{"):
-            return {"no_status": "keelfs status ended with %d" % status}
-        return {p["code"]: p["text"] for p in json.loads(output)["problems"]
-                if p["severity"] != "note" and p["code"] not in self.usual_warnings}
+        try:
+            problems = self.status()["problems"]
+        except tap.Failure as failure:
+            return {"no_status": str(failure)}
+        return {p["code"]: p["text"] for p in problems if p["severity"] != "note" and p["code"] not in self.usual_warnings}

@@ -1,9 +1,7 @@
 """Machines under systemd with a stand-in service, on the catalogue's Debian."""
 
 import contextlib
-import json
 import pathlib
-import re
 import types
 
 from harness import rig, tap
@@ -70,7 +68,7 @@ def runs(m, value, unit="app"):
 
 
 def problems(m):
-    found = json.loads(m.attempt("keelfs status -w json 2>/dev/null")[1])["problems"]
+    found = m.status()["problems"]
     return {p["code"]: p for p in found if p["code"].startswith(("share", "reload", "busy")) and
             p["severity"] != "note"}
 
@@ -81,11 +79,6 @@ def reports(m, code, limit=LIMIT):
 
 def is_well(m):
     tap.wait_until(lambda: not problems(m), LIMIT, "the end of the warnings on " + m.name, pause=1)
-
-
-def follow(m, fix, beginning):
-    """Runs the command of a remedy that begins with these words, on a terminal, and confirms it."""
-    m.confirm(re.search(re.escape(beginning) + "[^;]*", fix)[0])
 
 
 class StandInSystem(ServiceSystem):

@@ -10,7 +10,6 @@ import subprocess
 
 from harness import ROOT, packages
 from harness.fleet import Fleet
-from harness.machines import KEELFS
 from harness.packages import NEEDS
 from harness.tap import expect, test
 from torture.wires import Wires
@@ -34,7 +33,7 @@ def an_erased_cluster_is_rebuilt_from_its_encrypted_copies(base):
         ms.stack.callback(subprocess.Popen([*ms.net.wrap(4), "rclone", "-q", "serve", "webdav", "--addr", SERVER, copies]).kill)
         install()
         ms.form_cluster()
-        ms[0].say("cd /root && %s cert issue app app --prefix /app/ && %s put /app/f confidential" % (KEELFS, KEELFS))
+        ms[0].say("cd /root && keelfs cert issue app app --prefix /app/ && keelfs put /app/f confidential")
         credential = {name: ms[0].run("cat /root/app/" + name) for name in ms[0].run("ls /root/app").split()}
         for m in ms:  # a member without backups saves one when it starts
             m.eventually("ls /var/backups/keelfs/*.snapshot")
@@ -43,8 +42,8 @@ def an_erased_cluster_is_rebuilt_from_its_encrypted_copies(base):
             m.say("set -e\n" + enable)
             m.eventually("journalctl -u keelfs-backup-copy | grep 'copied /'")
             m.eventually("systemctl list-timers keelfs-backup-copy.timer | grep ' 9min'")
-        ms[0].eventually(KEELFS + " status | grep 'Last copy'", 90)
-        ms[0].say(KEELFS + " status")
+        ms[0].eventually("keelfs status | grep 'Last copy'", 90)
+        ms[0].say("keelfs status")
         for m in ms:
             m.close()
         expect([b"confidential" in path.read_bytes() for path in copies.iterdir()] == [False] * 3, "three encrypted copies")
@@ -57,9 +56,9 @@ def an_erased_cluster_is_rebuilt_from_its_encrypted_copies(base):
         ms.form_cluster(command="restore /root/backup.snapshot --recovery-key-file /root/recovery.key")
         for name, text in credential.items():
             ms[2].put("/root/app/" + name, text)
-        ms[2].say("cd /root/app && %s get /app/f --endpoints $(cat endpoints) --cacert ca.crt --cert client.crt "
-                  "--key client.key" % KEELFS, "confidential")
-        ms[1].eventually(KEELFS + " status")
+        ms[2].say("cd /root/app && keelfs get /app/f --endpoints $(cat endpoints) --cacert ca.crt --cert client.crt "
+                  "--key client.key", "confidential")
+        ms[1].eventually("keelfs status")
 
 
 if __name__ == "__main__":

@@ -33,8 +33,7 @@ def a_destroyed_cluster_is_restored_and_its_mount_carries_on(base):
         m.say(command, "enabled and running")
     path = n3.eventually("ls /var/backups/keelfs/*.snapshot").strip()
     tap.note("(that backup is copied off the machine)")
-    with open("/proc/%s/root%s" % (n3.first, path), "rb") as f:
-        backup = f.read()
+    backup = n3.path(path).read_bytes()
 
     tap.note("=== the mount gets ahead of the backup")
     n2.say("for n in $(seq 20); do echo lost $n >/cluster/app/conf; done; echo lost >/cluster/app/later")

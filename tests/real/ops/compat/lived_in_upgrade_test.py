@@ -4,7 +4,6 @@
 writes, and asks its shared nginx and HAProxy. The output is a transcript. It takes the variable of harness/packages.py."""
 
 import functools
-import json
 
 from harness import lived_in, packages, release, tap
 from harness.machine_writers import WRITERS, await_writes, expect_all_writes, start_writers
@@ -63,7 +62,7 @@ def install_program(path, m):
 
 
 def problems(m):
-    return {problem["code"] for problem in json.loads(m.run("keelfs status -w json", any_status=True))["problems"]}
+    return {problem["code"] for problem in m.status()["problems"]}
 
 
 def version(m):

@@ -125,7 +125,6 @@ class ServicesInUse:
     def furnish(self, m):
         m.put("/etc/keelfs/register/nginx.env", REGISTRATION.format(m.name))
         m.put("/etc/keelfs/render/web.env", RENDERING)
-        m.must("ln -s /usr/local/bin/keelfs /usr/bin/")  # for the writers' checks
         m.must("cp -a /etc/haproxy /root/draft; cp /etc/haproxy/haproxy.cfg /root; echo >/var/lib/pool")
         m.say("keelfs share nginx --check 'nginx -t' --yes && keelfs share redis --yes")
         m.say("keelfs enable election redis-server --health 'redis-cli -e ping'")

@@ -13,7 +13,6 @@ import time
 from harness import ROOT, packages, rig, tap
 from harness.agent_recipes import add_agents
 from harness.fleet import Fleet
-from harness.machines import KEELFS
 from harness.tap import expect_equal, test
 
 NEEDS = ("ip", "nsenter", "unshare")
@@ -25,7 +24,7 @@ def machine_with_app(base):
     rig.need_root("to boot a machine")
     m, = Fleet(packages.system(base), "n1")
     m.install_program()
-    m.say("%s init --tokens 0 >/dev/null && ln -s %s /usr/sbin/" % (KEELFS, KEELFS))
+    m.say("keelfs init --tokens 0 >/dev/null")
     m.put("/etc/app.cfg", APP)
     m.put("/root/good/app.sh", "exec haproxy -q -f /etc/app.cfg\n")
     for release in ("good", "bad"):

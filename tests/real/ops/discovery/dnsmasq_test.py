@@ -11,7 +11,6 @@ import time
 
 from harness import ROOT, packages, rig, tap
 from harness.fleet import Fleet
-from harness.machines import KEELFS
 from harness.tap import expect, expect_equal, test
 from torture import wires
 
@@ -36,12 +35,11 @@ def resolves(client, name, address):
 @test(limit=400, needs=("ip", "nsenter", "unshare"), soak="boots machines")
 def leases_and_names_survive_a_power_cut(base):
     rig.need_root("to boot a machine")
-    n1, n2, client = Fleet(packages.system(base), "n1", "n2", "n3")
+    n1, n2, client = ms = Fleet(packages.system(base), "n1", "n2", "n3")
     for m in (n1, n2, client):
         m.install_program()
         m.put("/etc/resolv.conf", "")
-    for m, arguments in zip((n2, client), re.findall(r"keelfs( join .*)", n1.say(KEELFS + " init"))):
-        m.say(KEELFS + arguments)
+    ms.form_cluster()
     service, commands, configuration = recipe()
     for m in (n1, n2):
         m.say("systemctl -q enable --now dnsmasq")  # as its package does
@@ -64,7 +62,7 @@ def leases_and_names_survive_a_power_cut(base):
     n2.run("echo host-record=printer,10.77.0.9 >>/etc/dnsmasq.d/lan.conf")
     resolves(client, "printer", "10.77.0.9")
     n1.boot()
-    n2.eventually(KEELFS + " status | grep 'standby.*n1'")
+    n2.eventually("keelfs status | grep 'standby.*n1'")
     n1.say("! systemctl is-active dnsmasq && ! journalctl -b | grep 'ordering cycle'")
     n1.eventually("grep printer /etc/dnsmasq.d/lan.conf")  # after its trial
     n2.shut_down()

@@ -15,7 +15,6 @@ from harness import ROOT, packages, release, tap
 from harness.elections import (TIMER, Election, await_leader, await_no_problem, await_problem, lone_machine, problem,
                                put_unit, runs)
 from harness.fleet import Fleet
-from harness.machines import KEELFS
 from harness.packages import NEEDS, released
 from harness.tap import expect, expect_equal, test
 
@@ -36,7 +35,7 @@ KINDS = {
 
 
 def await_candidates(m, name, count):
-    keys = "%s get --prefix /leaders/%s/ --keys-only" % (KEELFS, name)
+    keys = "keelfs get --prefix /leaders/%s/ --keys-only" % name
     tap.wait_until(lambda: m.run(keys, any_status=True).count("/leaders/") == count, 90,
                    "%d candidates for %s" % (count, name), pause=0.5)
 
@@ -86,7 +85,7 @@ def each_kind_of_unit_runs_on_one_machine(base):
 
     def cut(leaders):
         old = leaders["simple"]
-        old.eventually(KEELFS + " get /registered | grep .")
+        old.eventually("keelfs get /registered | grep .")
         election.cut(old)
         for name in KINDS:
             await_leader([m for m in election.ms if m is not old], name)
@@ -151,7 +150,7 @@ def a_service_that_fails_everywhere_is_a_problem_and_is_retried_less_often(base)
             expect(problem(n1), "the problem has ended")
             time.sleep(1)
         expect_equal(lines(n1, "/run/runs"), before, "the number of runs")
-        n1.say("%s lock --timeout 20s /leaders/app true" % KEELFS)
+        n1.say("keelfs lock --timeout 20s /leaders/app true")
         election.ms[1].say("touch /run/good")
         await_leader(election.ms, "app")
         await_no_problem(n1)
@@ -236,7 +235,7 @@ def the_guard_survives_a_lost_alias_and_reset_conditions_but_not_a_purge(base):
     unit = "[Service]\nExecStart=sleep 1d\n[Install]\nAlias=%N-alias.service\n"
     m = lone_machine(base, {"app": unit, "reset": unit})
     m.put("/etc/systemd/system/reset.service.d/override.conf", "[Unit]\nConditionVirtualization=\n")
-    m.say("systemd-run -q %s lock /leaders/reset && systemctl -q enable app" % KEELFS)
+    m.say("systemd-run -q keelfs lock /leaders/reset && systemctl -q enable app")
     await_candidates(m, "reset", 1)
     m.say("systemctl start keelfs-leader@reset && systemctl -q enable --now keelfs-leader@app-alias")
     await_leader([m], "app")
@@ -270,8 +269,8 @@ def an_upgrade_keeps_the_elections_of_the_previous_release(base):
         put_unit(m, name, "ExecStart=sleep 1d")
     for name in ("old", "new"):
         put_unit(m, name, "ExecStart=sleep 1d\n[Unit]\nRefuseManualStop=yes")
-    m.say("chmod +x /root/old && /root/old install && {0} init --tokens 0 >/dev/null && "
-          "systemd-run -q -u other {0} lock /leaders/waiting".format(KEELFS))
+    m.say("chmod +x /root/old && /root/old install && keelfs init --tokens 0 >/dev/null && "
+          "systemd-run -q -u other keelfs lock /leaders/waiting")
     await_candidates(m, "waiting", 1)
     m.say("systemctl -q enable --now keelfs-leader@{held,waiting}")
     await_leader([m], "held")
@@ -304,12 +303,12 @@ def a_deployment_stops_at_the_first_machine_on_which_it_kills_the_service(base):
         election.enable()
         expect(election.settle() is n1, "another machine leads")
         for m in election.ms:
-            m.say("%s agent add redis --directory /etc/redis/redis.conf --install files %s" % (KEELFS, flags))
+            m.say("keelfs agent add redis --directory /etc/redis/redis.conf --install files %s" % flags)
             # With Type=notify, the reload itself would fail.
             m.put("/etc/systemd/system/redis-server.service.d/type.conf", "[Service]\nType=simple\n")
             m.say("systemctl daemon-reload")
-        n1.say("cp /etc/redis/redis.conf . && %s deploy redis redis.conf --wait 1s" % KEELFS)
-        output = n1.say("echo nonsense >>redis.conf; ! %s deploy redis redis.conf --wait 3s" % KEELFS, "has ended")
+        n1.say("cp /etc/redis/redis.conf . && keelfs deploy redis redis.conf --wait 1s")
+        output = n1.say("echo nonsense >>redis.conf; ! keelfs deploy redis redis.conf --wait 3s", "has ended")
         expect("running on n2" not in output and "unhealthy" not in output, output)
         expect(election.settle() is not n1, "the service has not moved")
 
@@ -319,7 +318,7 @@ def a_machine_without_the_right_names_the_key(base):
     n1, web = Fleet(packages.system(base), "n1", "web")
     for m in (n1, web):
         m.install_program()
-    n1.say(KEELFS + " init --tokens 0 >/dev/null && ln -s %s /usr/bin" % KEELFS)
+    n1.say("keelfs init --tokens 0 >/dev/null")
     web.say("/usr/local/bin/" + n1.invitation(" --mount-only --prefix /web/"))
     put_unit(web, "app", "ExecStart=sleep 1d")
     web.say("systemctl -q enable --now keelfs-leader@app")

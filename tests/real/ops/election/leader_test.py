@@ -6,7 +6,6 @@ docs/guides/LOCKS.md. The output is a transcript.
 FAULTS sets the number of faults. The other variable is that of harness/packages.py."""
 
 import contextlib
-import json
 import os
 import pathlib
 import re
@@ -18,7 +17,6 @@ import time
 
 from harness import ROOT, packages, tap
 from harness.elections import ADDRESS, Election, lone_machine
-from harness.machines import KEELFS
 from harness.packages import NEEDS
 from harness.tap import expect, expect_equal, test
 
@@ -64,9 +62,9 @@ def redis_and_its_address_are_on_one_machine_at_a_time(base):
             m.say("systemctl restart redis && systemctl reload-or-restart redis-server && systemctl daemon-reexec && "
                   "DPKG_ROOT= DPKG_MAINTSCRIPT_NAME=postinst DPKG_MAINTSCRIPT_PACKAGE=redis-server "
                   "/var/lib/dpkg/info/redis-server.postinst configure 1")
-            m.say(KEELFS + " status; true", "redis-server on " + leader.name)
+            m.say("keelfs status; true", "redis-server on " + leader.name)
         expect(election.settle() is leader, "a restart of the service ended the leadership")
-        lock, = json.loads(leader.run(KEELFS + " status -w json; true"))["leaders"]
+        lock, = leader.status()["leaders"]
         expect_equal((lock["name"], lock["machine"], sorted(lock["standbys"])),
                      ("redis-server", leader.name, [m.name for m in election.ms if m is not leader]))
 
@@ -205,7 +203,7 @@ def a_stop_command_without_an_environment_finishes_while_systemd_is_stuck(base):
     m.say("systemctl -q enable --now keelfs-leader@app")
     m.eventually("pgrep -fx 'sleep 1d'")
     m.say("kill -STOP " + m.main_pid("keelfs"))
-    tap.wait_until(pathlib.Path("/proc/%s/root/run/began" % m.first).exists, 60, "the stop command", pause=0.01)
+    tap.wait_until(m.path("/run/began").exists, 60, "the stop command", pause=0.01)
     with stuck_systemd(m):
         m.eventually("! pgrep -fx 'sleep [12]d'")
         m.say("touch /run/go")
@@ -273,10 +271,10 @@ def the_dead_daemon_of_an_init_script_hands_over(base):
     m = lone_machine(base, {"daemon": unit % "sleep 6 &", "setting": unit % "",
                             "brief": unit % "sleep 0.3 &"})
     m.say("systemctl -q enable --now keelfs-leader@setting keelfs-leader@daemon keelfs-leader@brief")
-    m.eventually("%s get /leaders/brief.failed --prefix | grep -E 'has exited|has no process'" % KEELFS)
+    m.eventually("keelfs get /leaders/brief.failed --prefix | grep -E 'has exited|has no process'")
     m.eventually("test $(wc -l </run/daemon) -ge 2", 25)
     m.say("systemctl is-active setting && test $(wc -l </run/setting) = 1")
-    m.eventually("%s get /leaders/setting.failed --prefix | grep 'has no process'" % KEELFS)
+    m.eventually("keelfs get /leaders/setting.failed --prefix | grep 'has no process'")
 
 
 if __name__ == "__main__":

@@ -55,14 +55,14 @@ class RollingReboot:
 
 def add_example(m):
     for library in re.findall(r"=> (/\S+)", subprocess.check_output(["ldd", rig.keelfs()], text=True)):
-        if not os.path.lexists("/proc/%s/root%s" % (m.first, library)):
+        if not os.path.lexists(m.path(library)):
             m.put(library, pathlib.Path(library).read_bytes())
     m.put("/usr/local/bin/keelfs", pathlib.Path(rig.keelfs()).read_bytes())
     m.put("/usr/local/sbin/keelfs-reboot", (EXAMPLE / "keelfs-reboot").read_text())
     m.put("/etc/systemd/system/keelfs-reboot.service", (EXAMPLE / "keelfs-reboot.service").read_text())
     m.put("/etc/systemd/system/keelfs-reboot.service.d/test.conf", BOOT_ID + "Environment=INTERVAL=1 SETTLE=%d\n" % SETTLE)
-    m.run("chmod +x /usr/local/*bin/keelfs* && ln -s /usr/local/bin/keelfs /usr/bin/ && "
-          "systemctl -q mask --now apt-daily.timer apt-daily-upgrade.timer && systemctl -q enable --now keelfs-reboot")
+    m.run("chmod +x /usr/local/*bin/keelfs* && systemctl -q mask --now apt-daily.timer apt-daily-upgrade.timer && "
+          "systemctl -q enable --now keelfs-reboot")
 
 
 def configure(m, *lines):

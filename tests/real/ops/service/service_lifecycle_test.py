@@ -9,12 +9,11 @@ import re
 from harness import ROOT, packages
 from harness.elections import TIMER, await_leader, await_no_problem, await_problem, lone_machine, problem, put_unit
 from harness.fleet import Fleet
-from harness.machines import KEELFS
 from harness.packages import NEEDS, current_packages, previous_packages, released
 from harness.tap import expect, expect_equal, test
 
 DAEMON = "[Service]\nExecStart=sleep 1d\n[Install]\nWantedBy=multi-user.target\n"
-STATUS = "{ %s status; true; }" % KEELFS
+STATUS = "{ keelfs status; true; }"
 OTHER_GROUP = "install -D -m 640 -g daemon /dev/null /etc/app/key && install -D -m 640 -g bin /dev/null /cluster/etc/app/key"
 WRONG_GROUP = "/etc/app/key .* group bin .* daemon"
 
@@ -78,7 +77,7 @@ def status_warns_of_a_hanging_stop_and_of_an_election_without_candidates(base):
     for name in units:
         m.say("systemctl -q enable --now keelfs-leader@" + name)
         await_leader([m], name)
-    m.say("systemctl stop keelfs-leader@gone && systemctl restart --no-block unchecked checked && %s status" % KEELFS)
+    m.say("systemctl stop keelfs-leader@gone && systemctl restart --no-block unchecked checked && keelfs status")
     await_problem(m, "checked has failed on n1 (it has been stopping")
     expect("unchecked" not in problem(m), "a service without a health check may stop slowly")
     m.eventually(STATUS + " | grep 'gone runs nowhere'")
@@ -86,7 +85,7 @@ def status_warns_of_a_hanging_stop_and_of_an_election_without_candidates(base):
     expect_equal(re.findall(r"(\w+) runs nowhere", output), ["gone"], "the elections without a candidate")
     m.say("systemctl is-active checked; touch /run/go && systemctl start keelfs-leader@{gone,late}", "deactivating")
     await_no_problem(m)
-    m.say(KEELFS + " status")
+    m.say("keelfs status")
 
 
 @test(limit=300, needs=NEEDS, soak="takes a minute")
@@ -97,7 +96,7 @@ def status_accepts_a_masked_election_and_an_edited_template(base):
     m.say("sed -i s,/leaders/,/leaders/site/, /etc/systemd/system/keelfs-leader@.service && "
           "systemctl daemon-reload && systemctl start keelfs-leader@app")
     await_leader([m], "app")
-    m.say(KEELFS + " status")
+    m.say("keelfs status")
     m.install_program()  # restores the template
     expect_equal(re.findall(r"(\w+) runs nowhere", m.say(STATUS)), ["app"], "the elections without a candidate")
 
@@ -123,16 +122,16 @@ def traps_are_warnings_in_the_journal(base):
     m.say("systemctl -q enable --now app.timer keelfs-share@app && systemctl -q enable --now keelfs-leader@app")
     for text in WRONG_GROUP, "^Warning: app.timer has a random delay", "with --kind daemon", "KIND is .Daemon":
         await_warning(m, text)
-    m.say("! %s status >/dev/null && chgrp daemon /etc/app/key" % KEELFS)  # the wrong group is a warning there too
-    m.eventually("set -o pipefail; %s status | grep 'waits for its timer.*KIND=daemon'" % KEELFS)
+    m.say("! keelfs status >/dev/null && chgrp daemon /etc/app/key")  # the wrong group is a warning there too
+    m.eventually("set -o pipefail; keelfs status | grep 'waits for its timer.*KIND=daemon'")
     m.say("systemctl start app")
     m.eventually("! %s | grep timer" % STATUS)
     m.say("echo KEELFS_MOUNT=/cluster:/usr/share/doc >/etc/default/keelfs && systemctl restart keelfs")
     await_warning(m, "^20.* warn .*immutable")
     m.say("echo KEELFS_MOUNT_OPTIONS=wrong >/etc/default/keelfs && ! systemctl restart keelfs")
     await_warning(m, "^keelfs server: .*wrong")
-    m.say("! journalctl -p warning | grep 'ready to serve' && systemd-run -q --wait sh -c '! %s get 2>/run/error' && "
-          "grep ^Error /run/error" % KEELFS)
+    m.say("! journalctl -p warning | grep 'ready to serve' && systemd-run -q --wait sh -c '! keelfs get 2>/run/error' && "
+          "grep ^Error /run/error")
 
 
 @test(limit=300, needs=NEEDS, soak="boots a machine")
@@ -206,7 +205,7 @@ def the_manual_changes_to_the_packages_and_removes_keelfs(base):
         m.put("/etc/systemd/system/app.service", DAEMON)
         elect(m, "app")
         share_for_a_job(m)
-        m.say(KEELFS + " agent add conf --directory /etc/conf --install files")
+        m.say("keelfs agent add conf --directory /etc/conf --install files")
     n2.put("/etc/systemd/system/keelfs-reboot.service", DAEMON)  # a unit that no package replaces
     n2.say("systemctl -q enable --now keelfs-reboot")
     n2.put_packages(current_packages())

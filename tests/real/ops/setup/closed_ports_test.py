@@ -9,7 +9,6 @@ import time
 
 from harness import packages, rig, tap
 from harness.fleet import Fleet
-from harness.machines import KEELFS
 from harness.tap import expect
 from torture import wires
 from torture.wires import Wires
@@ -34,12 +33,12 @@ def join_through(member, new, closed, port, action):
     other = new if closed is member else member
     address = "%s:%d" % (Wires.address(1 if closed is member else 2), port)
     rule = "iif eth tcp dport %d %s" % (port, action)
-    status = KEELFS + " status -w json | tr { '\\n'"
+    status = "keelfs status -w json | tr { '\\n'"
     tap.note("=== %s: %s" % (closed.name, rule))
-    token = member.run(KEELFS + " token create 2>/dev/null").strip()
+    token = member.run("keelfs token create 2>/dev/null").strip()
     firewall(closed, rule)
     since = "--since @%d" % time.time()
-    new.run("(%s join %s %s; echo exit $?) >/root/said 2>&1 &" % (KEELFS, Wires.address(1), token))
+    new.run("(keelfs join %s %s; echo exit $?) >/root/said 2>&1 &" % (Wires.address(1), token))
     await_line(new, "cat /root/said", "connect to this machine at " + address if closed is new else
                "this machine cannot connect to {0}|{0}.*may this machine connect".format(address))
     if port == 2380:
@@ -56,8 +55,8 @@ def join_through(member, new, closed, port, action):
         firewall(closed, rule)
         await_line(other, status, "this machine cannot connect to .*" + address)
         firewall(closed, "accept")
-    await_line(member, KEELFS + " status", "^OK")
-    new.say("cat /root/said; ! journalctl -u keelfs | grep -i watchdog && %s leave" % KEELFS)
+    await_line(member, "keelfs status", "^OK")
+    new.say("cat /root/said; ! journalctl -u keelfs | grep -i watchdog && keelfs leave")
 
 
 def run_cells(port, action, base):
@@ -65,12 +64,12 @@ def run_cells(port, action, base):
     member, new = Fleet(packages.system(base), "n1", "n2")
     for m in (member, new):
         m.install_program()
-    member.say(KEELFS + " init --tokens 0", "open TCP ports 2379 to 2381")
+    member.say("keelfs init --tokens 0", "open TCP ports 2379 to 2381")
     for closed in (member, new):
         join_through(member, new, closed, port, action)
     # `leave --force` asks no server. It reads this file, which the member updates in the background.
     tap.wait_until(lambda: "," not in member.run("cat /etc/keelfs/pki/members"), 10, "a list with one member")
-    member.say("script -qec '%s leave --force' /dev/null" % KEELFS, "the last member")  # only a terminal shows that
+    member.say("script -qec 'keelfs leave --force' /dev/null", "the last member")  # only a terminal shows that
 
 
 def register():

@@ -16,7 +16,6 @@ def member_and_newcomer(base, program=None):
     n1, n2 = Fleet(packages.system(base), "n1", "n2")
     for m, binary in (n1, None), (n2, program):
         m.install_program(binary)
-        m.say("ln -s /usr/local/bin/keelfs /usr/bin/")
     n1.say("keelfs init --tokens 0 && echo real >/cluster/data")
     return n1, n2
 

@@ -5,7 +5,6 @@ transcript. It takes the variable of harness/packages.py."""
 
 from harness import packages, rig, tap
 from harness.fleet import Fleet
-from harness.machines import KEELFS
 from harness.start_recorder import APP, SHARE, expect_start
 from harness.tap import test
 
@@ -13,7 +12,7 @@ from harness.tap import test
 def expect_local_start(m, cause):
     """The service does not wait for its share. Status warns, and the share's log has the cause."""
     expect_start(m, "local")
-    m.eventually("{ %s status -w json; true; } | grep -oE 'share_(not_started|stalled|lost_track)'" % KEELFS)
+    m.eventually("{ keelfs status -w json; true; } | grep -oE 'share_(not_started|stalled|lost_track)'")
     m.eventually("journalctl -o cat -u 'keelfs-share@*' | grep -m 1 '%s'" % cause)
 
 
@@ -30,7 +29,7 @@ def a_service_starts_on_its_local_files_while_its_share_fails(base):
     m.put("/etc/systemd/system/app.service", APP)
     m.put("/etc/real/conf", "local\n")
     m.say("ln -s real /etc/app && chown -h nobody /etc/app")
-    m.say(KEELFS + " init --tokens 0 >/dev/null && mkdir -p /cluster/etc/app && echo shared >/cluster/etc/app/conf")
+    m.say("keelfs init --tokens 0 >/dev/null && mkdir -p /cluster/etc/app && echo shared >/cluster/etc/app/conf")
 
     tap.note("=== DIRECTORY is another user's link")
     m.say("systemctl -q enable app && ! systemctl -q enable --now %s && systemctl start app" % SHARE)
@@ -43,7 +42,7 @@ def a_service_starts_on_its_local_files_while_its_share_fails(base):
     expect_start(m, "shared")
     m.say("echo local >/cluster/etc/app/conf")
     m.eventually("grep local /run/reloaded")
-    m.say(KEELFS + " share app --publish")
+    m.say("keelfs share app --publish")
 
     tap.note("=== SOURCE is mistyped")
     set_source(m, "/clustr/etc/app")
@@ -71,7 +70,7 @@ def so_does_a_service_that_is_shared_under_an_alias(base):
     m.put("/etc/systemd/system/app.service", APP + "Alias=alias.service\n")
     m.put("/etc/app/conf", "local\n")
     no_inotify = "\nSystemCallFilter=~inotify_init1:EMFILE"
-    m.say(KEELFS + " init --tokens 0 >/dev/null && systemctl -q enable app " + share)
+    m.say("keelfs init --tokens 0 >/dev/null && systemctl -q enable app " + share)
     for settings, cause in (("DIRECTORY=", "DIRECTORY is empty"), ("DIRECTORY=/etc/typo", "/etc/typo is no directory"),
                             ("DIRECTORY=/etc/app" + no_inotify, "cannot watch /etc/app.*max_user_instances")):
         m.put("/etc/systemd/system/%s.service.d/override.conf" % share, "[Service]\nEnvironment=%s\n" % settings)
@@ -89,7 +88,7 @@ def status_warns_while_the_last_reload_has_failed(base):
     rig.need_root("to boot a machine")
     m, = Fleet(packages.system(base), "n1")
     m.install_program()
-    m.say(KEELFS + " init --tokens 0 >/dev/null")
+    m.say("keelfs init --tokens 0 >/dev/null")
     m.put("/etc/app/conf", "local\n")
     service = "[Service]\nExecStartPre=test ! -e /run/broken\nExecStart=sleep infinity\n"
     reloads = service + "ExecReload=test ! -e /run/broken\n"
@@ -100,12 +99,12 @@ def status_warns_while_the_last_reload_has_failed(base):
         m.say("systemctl daemon-reload && systemctl reset-failed && systemctl start %s app" % SHARE)
         m.say("touch /run/broken && echo typo >>/etc/app/conf")
         m.eventually("systemctl is-failed keelfs-reload@app")
-        m.say(KEELFS + " status; [ $? = 1 ]", "reload of the shared service app has failed")
+        m.say("keelfs status; [ $? = 1 ]", "reload of the shared service app has failed")
         if unit == service:  # the reload alone does not start it
             m.say("systemctl start keelfs-reload@app")
-            m.say(KEELFS + " status; [ $? = 1 ]", "shared service app")
+            m.say("keelfs status; [ $? = 1 ]", "shared service app")
         m.say("rm /run/broken && " + repair)
-        m.eventually(KEELFS + " status")
+        m.eventually("keelfs status")
 
 
 if __name__ == "__main__":

@@ -14,7 +14,7 @@ RECORDS = "/var/lib/keelfs-share"
 def await_installation(s, path, *machines):
     """Returns the first machine that has the file."""
     def find():
-        return [m for m in machines if os.path.exists("/proc/%s/root%s" % (m.first, path))]
+        return [m for m in machines if os.path.exists(m.path(path))]
     return tap.wait_until(find, scene.PATIENCE, "the installation of " + path, pause=0.005)[0]
 
 

@@ -4,8 +4,8 @@
 It needs what share_trial_test.py needs."""
 
 from harness import rig, tap
-from harness.stand_in import (ENABLED, SERVICE, all_run, cluster, edit, expect_held_back, first_to_load, follow, is_well,
-                              loads, reports, runs)
+from harness.stand_in import (ENABLED, SERVICE, all_run, cluster, edit, expect_held_back, first_to_load, is_well, loads,
+                              reports, runs)
 from harness.tap import expect, expect_equal, test
 
 in_the_soak = test(limit=600, soak="boots machines, and waits for trials")
@@ -170,7 +170,7 @@ def what_the_daemon_writes_stays_on_its_machine(_):
         replica.say("keelfs share app --publish --yes && systemctl stop keelfs-share@app && echo unseen >/run/say")
         replica.eventually("grep unseen /etc/app/conf")
         replica.say("systemctl start keelfs-share@app")
-        follow(replica, reports(replica, "share_conflict")["fix"], "keelfs share app --reset")
+        replica.follow(reports(replica, "share_conflict")["fix"], "keelfs share app --reset")
         expect_equal([m.must("cat /etc/app/conf") for m in ms], ["three", "three\nreplica"], "the files")
 
 

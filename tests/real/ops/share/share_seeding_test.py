@@ -11,8 +11,6 @@ from harness.packages import NEEDS, current_packages, previous_packages, release
 from harness.start_recorder import APP, SHARE, expect_start
 from harness.tap import test
 
-LINK = "ln -s /usr/local/bin/keelfs /usr/bin/"
-
 
 def share(m):
     """The machine is a single node, without `keelfs init`."""
@@ -43,7 +41,6 @@ def expect_shared(m):
 def a_missing_directory_returns_only_by_a_command(base):
     m, = Fleet(packages.system(base), "n1")
     m.install_program()
-    m.say(LINK)
     share(m)
     m.say("systemctl -q enable --now " + SHARE)  # as a provisioning script repeats it
     undo, _ = remove_and_boot(m)

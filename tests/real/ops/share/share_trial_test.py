@@ -7,7 +7,7 @@ import re
 
 from harness import probes, rig, tap
 from harness.stand_in import (ENABLED, SERVICE, SHARE, all_run, cluster, edit, edit_shared, expect_held_back,
-                              expect_unharmed, first_to_load, follow, is_well, loads, problems, reports, runs, unjoined)
+                              expect_unharmed, first_to_load, is_well, loads, problems, reports, runs, unjoined)
 from harness.tap import expect, expect_equal, test
 
 in_the_soak = test(limit=600, soak="boots machines, and waits for trials")
@@ -44,7 +44,7 @@ def a_typo_stops_one_machine_and_a_reset_starts_it(_):
         first, others = expect_held_back(ms, "typo")
         expect(first is ms[1], "another machine has tried the edit")
         others[0].refuses("keelfs undo /cluster/etc/app </dev/null", "failed on n2.*keelfs share app --reset")
-        follow(first, reports(others[0], "share_held_back")["fix"], "keelfs share app --reset")
+        first.follow(reports(others[0], "share_held_back")["fix"], "keelfs share app --reset")
         for m in ms:
             runs(m, "local")
             is_well(m)
@@ -58,7 +58,7 @@ def a_typo_on_the_mount_is_taken_back_and_an_undo_removes_it(_):
     with cluster() as ms:
         edit_shared(ms[1], "typo")
         _, others = expect_held_back(ms, "typo")
-        follow(others[0], reports(others[0], "share_held_back")["fix"], "keelfs undo")
+        others[0].follow(reports(others[0], "share_held_back")["fix"], "keelfs undo")
         for m in ms:
             runs(m, "local")
             is_well(m)
@@ -323,7 +323,7 @@ def a_service_that_rewrites_its_file_is_reloaded_until_the_printed_ignore(_):
             return counts(ms) == before
         tap.wait_until(is_quiet, 180, "the end of the reloads")
         for m in ms:
-            follow(m, found[0]["fix"], "keelfs share")
+            m.follow(found[0]["fix"], "keelfs share")
         tap.wait_until(is_quiet, 60, "the end of the reloads")
         before = counts(ms)
         edit(ms[2], "rewrite2")

@@ -6,7 +6,6 @@ is printed. The output is a transcript. It takes the variable of harness/package
 import collections
 import json
 import re
-import shlex
 import time
 
 from harness import packages, tap
@@ -51,7 +50,6 @@ def start(base, *names):
     ms = Fleet(packages.system(base), *names)
     for m in ms:
         m.install_program()
-        m.run("ln -s /usr/local/bin/keelfs /usr/bin/")
     ms[0].run("keelfs init --tokens 0 && mkdir /root/site && echo 1 >/root/site/page")
     return ms
 
@@ -65,13 +63,9 @@ def start_with_mount(base):
     return n1, web
 
 
-def status(m):
-    return json.loads(m.run("keelfs status -w json", any_status=True))
-
-
 def await_status(m, what, find):
     try:
-        return tap.wait_until(lambda: find(status(m)), 45, what, pause=0.5)
+        return tap.wait_until(lambda: find(m.status()), 45, what, pause=0.5)
     except Exception:
         tap.note(m.run("keelfs status; journalctl -n 30", any_status=True))
         raise
@@ -91,18 +85,11 @@ def reports(m, code, pattern, severity="warning"):
     return problem["fix"]
 
 
-def follow(m, fix, *beginnings):
-    """Runs the fix's commands that begin with these words. Those of keelfs may ask, and so get a terminal."""
-    for beginning in beginnings:
-        command = re.search(re.escape(beginning) + "[^;]*", fix)[0]
-        m.say("echo y | script -qec %s /dev/null" % shlex.quote(command) if command.startswith("keelfs") else command)
-
-
 def break_and_repair(m, unit, fault, pattern, repair):
     m.say(fault)
     fix = reports(m, "unit_failed", unit + ".*" + pattern)
     m.say(repair)
-    follow(m, fix, "systemctl restart")
+    m.follow(fix, "systemctl restart")
     is_ok(m)
 
 
@@ -114,7 +101,7 @@ def a_broken_share_is_a_warning_until_its_remedy_is_run(base):
     m.say("keelfs status", "Services:     keelfs-share@app: running")
 
     m.say("echo typo >/etc/app/conf")
-    follow(m, reports(m, "reload_failed", "app"), "keelfs share", "systemctl reload-or-restart")
+    m.follow(reports(m, "reload_failed", "app"), "keelfs share", "systemctl reload-or-restart")
     is_ok(m, share="running")
 
     m.say("echo typo >/etc/app/conf")
@@ -122,15 +109,15 @@ def a_broken_share_is_a_warning_until_its_remedy_is_run(base):
     m.eventually("systemctl is-failed app")
     fix = reports(m, "shared_service_failed", "app has failed")
     reports(m, "share_held_back", "only on this machine")
-    follow(m, fix, "systemctl reset-failed", "keelfs share")
+    m.follow(fix, "systemctl reset-failed", "keelfs share")
     is_ok(m, share="idle")
-    follow(m, fix, "systemctl restart")
+    m.follow(fix, "systemctl restart")
     is_ok(m, share="running")
 
     for fault in "rm -r /cluster/etc/app", "mv /cluster/etc/app /cluster/etc/old", "rm -r /cluster/etc":
         for way_out in "keelfs undo", "keelfs share":
             m.say("rm -rf /cluster/etc/old; " + fault)
-            follow(m, reports(m, "share_lost_track", "/etc/app .*missing or empty in the cluster"), way_out)
+            m.follow(reports(m, "share_lost_track", "/etc/app .*missing or empty in the cluster"), way_out)
             m.eventually("grep -x good /etc/app/conf && grep -x good /cluster/etc/app/conf")
             is_ok(m, share="running")
 
@@ -139,12 +126,12 @@ def a_broken_share_is_a_warning_until_its_remedy_is_run(base):
     m.say("sed -i '$s/SOURCE=./DIRECTORY=/' /etc/default/keelfs && ! systemctl restart keelfs-share@app")
     fix = reports(m, "share_not_started", "keelfs-share@app")
     m.say("sed -i '$d' /etc/default/keelfs")
-    follow(m, fix, "systemctl restart")
+    m.follow(fix, "systemctl restart")
     is_ok(m, share="running")
 
     add_service(m, "app", "ExecStart=sh -c 'sleep 3; exit 1'\nRestart=always")
     m.say("systemctl restart app")
-    follow(m, reports(m, "shared_service_failed", "keeps restarting"), "systemctl stop")
+    m.follow(reports(m, "shared_service_failed", "keeps restarting"), "systemctl stop")
     is_ok(m, share="idle")
 
 
@@ -166,7 +153,7 @@ def deliberate_stops_and_jobs_are_no_warning(base):
     m.say("systemctl reset-failed app; systemctl start app")
     m.eventually("[ $(systemctl show -P NRestarts app) -ge 2 ]")
     m.say("keelfs status >/dev/null && systemctl stop keelfs-share@app && keelfs status >/dev/null")
-    follow(m, reports(m, "unit_stopped", "share@app", "note"), "systemctl start")
+    m.follow(reports(m, "unit_stopped", "share@app", "note"), "systemctl start")
     is_ok(m, share="running")
 
 
@@ -231,7 +218,7 @@ def units_that_wait_or_use_another_cluster_are_no_warning(base):
     m.say("touch /sick")
     is_ok(m, register="waiting", render="waiting")
     m.say("systemctl stop " + REGISTER)
-    follow(m, reports(m, "unit_stopped", REGISTER, "note"), "systemctl start")
+    m.follow(reports(m, "unit_stopped", REGISTER, "note"), "systemctl start")
     m.say("! keelfs status -w json | grep unit_stopped")
     m.say("systemctl stop keelfs-mount")
     expect("undo" not in reports(m, "share_stalled", "app"), "an intact directory is to be undone")
@@ -252,7 +239,7 @@ def units_pick_up_a_new_setup(base):
     m.run(n1.invitation(" --mount-only --prefix /") + " --name again")
     is_ok(m, agent="running", leader="leading", register="running", render="running")
     n1.eventually("ls /cluster/app/web /cluster/deploy/site/machines/again")
-    follow(m, reports(m, "share_off", "app", "note"), "systemctl enable")
+    m.follow(reports(m, "share_off", "app", "note"), "systemctl enable")
     is_ok(m, share="running")
     m.say("! keelfs status -w json | grep share_off")
 
@@ -312,7 +299,7 @@ def a_member_shows_each_kind_of_failure_on_another_machine(base):
         tap.note("after %.0f s" % (time.monotonic() - began))
         n1.say("keelfs status | grep -E '^(OK here|Warn)' && ! keelfs status --everywhere >/dev/null")
         m.say(repair)
-        follow(m, fix, "systemctl")
+        m.follow(fix, "systemctl")
         n1.eventually("keelfs status --everywhere >/dev/null")
     m.say("rm -r /etc/site")
     reports(n1, "service_failed", "the agent of site does not work on web", "note")
