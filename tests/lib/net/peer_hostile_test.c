@@ -102,7 +102,7 @@ TEST(hostile, another_version_is_told_which_are_spoken)
     EXPECT(rig_run_ticking(&s.rig, is_closed, &e));
     const char *why = "incompatible peer protocol: the connecting member "
                       "supports versions 19 to 20, but the listening member "
-                      "supports 8 to 9; upgrade the older member";
+                      "supports 9 to 9; upgrade the older member";
     struct peer_header header;
     struct peer_reject reject;
     EXPECT(e.said.size > PEER_HEADER_SIZE);
@@ -127,7 +127,7 @@ TEST(hostile, a_later_version_that_speaks_ours_is_welcome)
     struct scene s;
     scene_begin(&s, member_options(1));
     struct peer_hello hello = raw_hello(7, 1);
-    hello.version_max = 9;
+    hello.version_max = PEER_VERSION_MAX + 1;
     struct buf b = {0};
     raw_greet(&b, &hello);
     raw_frame(&b, PEER_FRAME_MESSAGE, bytes_of("hello"));
