@@ -105,6 +105,8 @@ def status_warns_while_the_last_reload_has_failed(base):
             m.say("keelfs status; [ $? = 1 ]", "shared service app")
         m.say("rm /run/broken && " + repair)
         m.eventually("keelfs status")
+        # The trial may repeat its reload. During the next round, that would stop the service before the edit does.
+        m.eventually("! keelfs status | grep 'tries a change'")
 
 
 if __name__ == "__main__":
