@@ -19,7 +19,7 @@ const choose = ({ word }) => [step("To take the shared files:", `share ${word} -
   step("To publish this machine's:", `share ${word} --publish`)];
 const explain = () => [step("For the cause:", "status")];
 
-// By the kinds of cmd/share/summary.c: which version of a file the machine has, and what to run there.
+// By the kinds of cmd/share/cluster/summary.c: which version of a file the machine has, and what to run there.
 const KINDS = {
   held: ["an edit that is held back", ({ word }) => [step("Correct it, or take it back:", `share ${word} --reset`),
     step("To try it again:", `share ${word} --publish`)]],

@@ -4,7 +4,7 @@
 
 #include <limits.h>
 
-#include "cmd/share/ledger.h"
+#include "cmd/share/rules/ledger.h"
 #include "lib/base/arena.h"
 #include "lib/base/buf.h"
 #include "lib/base/fault.h"

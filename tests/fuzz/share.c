@@ -5,8 +5,8 @@
  * With a checksum, it is read as a ledger, whose keys stay within their roots.
  * Split at its NULs, it is the three texts of a merge. */
 
-#include "cmd/share/ledger_codec.h"
-#include "cmd/share/merge.h"
+#include "cmd/share/rules/ledger_codec.h"
+#include "cmd/share/rules/merge.h"
 #include "cmd/share/settings.h"
 #include "lib/base/text.h"
 #include "lib/pki/fields.h"

@@ -3,7 +3,7 @@
 The rows are those of bugs.py.
 """
 
-RULES, PATH_RULES, ROUND = "cmd/share/rules.c", "cmd/share/path_rules.c", "cmd/share/round.c"
+RULES, PATH_RULES, ROUND = "cmd/share/rules/rules.c", "cmd/share/rules/path_rules.c", "cmd/share/rules/round.c"
 
 SHARE_BUGS = [
     # --- trials ---

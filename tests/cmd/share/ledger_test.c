@@ -1,6 +1,6 @@
-#include "cmd/share/ledger.h"
+#include "cmd/share/rules/ledger.h"
 
-#include "cmd/share/ledger_codec.h"
+#include "cmd/share/rules/ledger_codec.h"
 #include "tests/support/test.h"
 
 static const struct share_root app = {"/etc/app", "/cluster/etc/app"};

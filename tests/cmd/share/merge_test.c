@@ -1,4 +1,4 @@
-#include "cmd/share/merge.h"
+#include "cmd/share/rules/merge.h"
 
 #include <stdlib.h>
 

@@ -1,10 +1,10 @@
-/* Calls one function of cmd/share/owners.h and prints its text, for
+/* Calls one function of cmd/share/owners/owners.h and prints its text, for
  * share_owners_test.py. The exit status is 1 if the result is false. */
 
 #include <stdio.h>
 
 #include "cmd/common/child.h"
-#include "cmd/share/owners.h"
+#include "cmd/share/owners/owners.h"
 #include "lib/base/text.h"
 
 static enum share_owners form_of(const char *word)

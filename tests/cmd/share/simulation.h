@@ -7,7 +7,7 @@
 #ifndef TESTS_CMD_SHARE_SIMULATION_H
 #define TESTS_CMD_SHARE_SIMULATION_H
 
-#include "cmd/share/round.h"
+#include "cmd/share/rules/round.h"
 #include "lib/base/arena.h"
 #include "lib/base/prng.h"
 

@@ -4,7 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "cmd/share/merge.h"
+#include "cmd/share/rules/merge.h"
 #include "lib/base/text.h"
 #include "tests/cmd/share/simulation.h"
 

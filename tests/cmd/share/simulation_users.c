@@ -1,6 +1,6 @@
 /* What users and packages do to the simulation's files. */
 
-#include "cmd/share/ledger_codec.h"
+#include "cmd/share/rules/ledger_codec.h"
 #include "tests/cmd/share/simulation.h"
 
 static const struct entry directory = {.kind = ENTRY_DIRECTORY, .mode = 0755};

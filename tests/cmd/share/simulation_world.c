@@ -3,8 +3,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "cmd/share/ledger_codec.h"
-#include "cmd/share/own_writes.h"
+#include "cmd/share/rules/ledger_codec.h"
+#include "cmd/share/rules/own_writes.h"
 #include "lib/base/fiber.h"
 #include "tests/cmd/share/simulation.h"
 

@@ -1,4 +1,4 @@
-#include "cmd/share/verdict.h"
+#include "cmd/share/rules/verdict.h"
 
 #include "lib/base/text.h"
 #include "tests/support/test.h"

@@ -1,0 +1,218 @@
+#include "cmd/share/cluster/seeding.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "cmd/common/progress.h"
+#include "cmd/share/files/stage.h"
+#include "lib/base/dir.h"
+#include "lib/base/file.h"
+#include "lib/base/safe_path.h"
+#include "lib/base/text.h"
+
+static bool is_mount_point(const struct source *s, size_t root)
+{
+    return strcmp(side_root(&s->side, root), s->mount) == 0;
+}
+
+bool seeding_is_due(const struct source *s, size_t root)
+{
+    struct ledger *l = s->side.ledger;
+    const struct share_path *top = ledger_root(l, root);
+    bool is_empty = is_mount_point(s, root);
+    for (struct share_path *p = NULL;
+         (p = ledger_next_below(l, top->key, p)) != NULL;) {
+        is_empty &= p->shared.kind == ENTRY_NONE;
+    }
+    return top->shared.kind == ENTRY_NONE || is_empty;
+}
+
+/* --- the directories above --- */
+
+static bool is_behind_private_directory(const char *path)
+{
+    scoped_buf above = {0};
+    struct stat found;
+    bool is_private = false;
+    for (const char *slash = path; (slash = strchr(slash + 1, '/')) != NULL;) {
+        buf_clear(&above);
+        buf_printf(&above, "%.*s", (int)(slash - path), path);
+        is_private |= stat(buf_text(&above), &found) == 0 &&
+                      (found.st_mode & S_IXOTH) == 0;
+    }
+    return is_private;
+}
+
+/* A key in /etc/ssl/private may be protected by that directory alone. */
+static enum status make_parents(const struct source *s, size_t root,
+                                struct fault *reterr)
+{
+    const struct share_root *r = &s->side.ledger->roots[root];
+    const struct entry *top = &ledger_root(s->side.ledger, root)->local;
+    const bool needs_cover =
+        (top->mode & S_IRWXO) != 0 && is_behind_private_directory(r->local);
+    scoped_buf parent = {0};
+    buf_printf(&parent, "%.*s",
+               (int)(safe_path_last(r->source) - r->source - 1), r->source);
+    struct safe_path existing; /* the walk refuses a link on the mount */
+    enum status st =
+        safe_path_walk(r->source, SAFE_PATH_FOR_FILES, &existing, reterr);
+    if (st == ST_OK) {
+        (void)close(existing.directory);
+        st = file_make_parents(buf_text(&parent), 0755, reterr);
+    }
+    if (st == ST_OK &&
+        mkdir(buf_text(&parent), needs_cover ? 0700 : 0755) != 0 &&
+        errno != EEXIST) {
+        st = fault_sys(reterr, errno, "cannot create %s", buf_text(&parent));
+    }
+    if (st == ST_OK && needs_cover && !is_behind_private_directory(r->source)) {
+        return fault_set(reterr, ST_DENIED,
+                         "every user could read it there: first run 'chmod "
+                         "o-rwx' on %s or on %s",
+                         r->local, buf_text(&parent));
+    }
+    return st;
+}
+
+/* --- copying; the functions that return an int return 0 or an errno --- */
+
+static int copy_path(const struct side *s, const struct share_path *p,
+                     struct place at)
+{
+    const struct file_access access = side_source_access(s, p->key, &p->local);
+    return side_create(s, at, &p->local, &access, NULL, NULL);
+}
+
+/* Only root can enter `top` until its owners and mode are set, at the end. */
+static int fill(const struct source *s, const struct share_path *root,
+                enum share_owners owners, int top)
+{
+    const struct ledger *l = s->side.ledger;
+    struct share_path *p = NULL;
+    uint64_t done = 0, all = 0;
+    int error = top >= 0 && fchmod(top, 0700) == 0 ? 0 : errno;
+    if (error == 0) {
+        error = owners_mark(top, owners);
+        error = error == EOPNOTSUPP ? 0 : error; /* on stock etcd */
+    }
+    while ((p = ledger_next_below(l, root->key, p)) != NULL) {
+        all++;
+    }
+    while (error == 0 && (p = ledger_next_below(l, root->key, p)) != NULL) {
+        if (p->local.kind != ENTRY_NONE) {
+            error =
+                copy_path(&s->side, p, (struct place){top, key_rest(p->key)});
+        }
+        progress_moved(NULL, ++done, all);
+    }
+    if (error == 0 && (fchown(top, root->local.uid, root->local.gid) != 0 ||
+                       fchmod(top, root->local.mode) != 0)) {
+        error = errno;
+    }
+    (void)close(top);
+    return error;
+}
+
+/* The copy is renamed into place. If two machines do so at once, one fails. */
+static int copy_beside(const struct source *s, const struct share_path *root,
+                       enum share_owners owners)
+{
+    scoped_place at = side_place(&s->side, root->key);
+    scoped_buf name = {0};
+    buf_printf(&name, STAGE_PREFIX "%s-%.100s", s->side.machine, at.name);
+    const struct place copy = {at.directory, buf_text(&name)};
+    (void)tree_remove(copy.directory, copy.name);
+    int error;
+    if (root->local.kind == ENTRY_FILE) {
+        struct entry closed = root->local;
+        const struct file_access access =
+            side_source_access(&s->side, root->key, &closed);
+        closed.mode = 0600;
+        error = side_create(&s->side, copy, &closed, &access, NULL, NULL);
+    } else if (mkdirat(copy.directory, copy.name, 0700) == 0) {
+        error = fill(s, root, owners,
+                     side_open(copy.directory, copy.name, O_RDONLY, false));
+    } else {
+        error = errno;
+    }
+    if (error == 0 && renameat2(copy.directory, copy.name, at.directory,
+                                at.name, RENAME_NOREPLACE) != 0) {
+        error = errno;
+    }
+    if (error != 0) {
+        (void)tree_remove(copy.directory, copy.name);
+    }
+    return error;
+}
+
+static enum status copy(const struct source *s, size_t i,
+                        enum share_owners owners, struct fault *reterr)
+{
+    const struct share_path *root = ledger_root(s->side.ledger, i);
+    int error;
+    if (is_mount_point(s, i)) {
+        error = fill(s, root, owners, open(s->mount, O_RDONLY | O_CLOEXEC));
+        if (error != 0 && error != EEXIST) {
+            seeding_undo(s, i);
+        }
+    } else {
+        const enum status st = make_parents(s, i, reterr);
+        if (st != ST_OK) {
+            return st;
+        }
+        error = copy_beside(s, root, owners);
+    }
+    const bool is_denied = error == EACCES || error == EROFS || error == EPERM;
+    return error == 0
+               ? ST_OK
+               : fault_set(reterr, error == EEXIST ? ST_EXISTS : ST_IO, "%s%s",
+                           strerror(error),
+                           is_denied ? "; share it from a machine that can "
+                                       "write there first"
+                                     : "");
+}
+
+enum status seeding_run(struct source *s, size_t root, enum share_owners owners,
+                        struct fault *reterr)
+{
+    const struct share_root *r = &s->side.ledger->roots[root];
+    const struct entry *top = &ledger_root(s->side.ledger, root)->local;
+    struct fault why;
+    if (top->kind != ENTRY_DIRECTORY && top->kind != ENTRY_FILE) {
+        return fault_set(
+            reterr, ST_NOT_FOUND,
+            "%s is no directory or file, and the cluster lacks %s: "
+            "correct DIRECTORY or --directory",
+            r->local, r->source);
+    }
+    progress_begin("copying", "files");
+    const enum status st = copy(s, root, owners, &why);
+    progress_end();
+    if (st != ST_OK) {
+        return fault_set(reterr, st, "cannot copy %s to %s: %.200s", r->local,
+                         r->source, why.text);
+    }
+    if (root == 0) {
+        board_begin(&s->board);
+    }
+    return ST_OK;
+}
+
+void seeding_undo(const struct source *s, size_t root)
+{
+    if (!is_mount_point(s, root)) {
+        scoped_place at =
+            side_place(&s->side, ledger_root(s->side.ledger, root)->key);
+        (void)tree_remove(at.directory, at.name);
+        return;
+    }
+    scoped_dir dir = dir_open(s->mount);
+    dir_each (name, &dir) {
+        if (strcmp(name, ".keelfs") != 0) {
+            (void)tree_remove(dir.fd, name);
+        }
+    }
+}

@@ -1,0 +1,371 @@
+#include "cmd/share/cluster/source.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <sys/xattr.h>
+#include <unistd.h>
+
+#include "cmd/share/cluster/change_log.h"
+#include "cmd/share/cluster/source_list.h"
+#include "lib/base/file.h"
+#include "lib/base/mount_table.h"
+#include "lib/base/safe_path.h"
+#include "lib/base/text.h"
+#include "lib/kv/accounts.h"
+#include "lib/kv/trial.h"
+
+#define PASSES_MAX 5 /* for files that change while they are read */
+
+/* --- the mount --- */
+
+bool source_is_reachable(const char *mount)
+{
+    scoped_buf status = {0};
+    return file_read(mount, ".keelfs/status", &status, NULL) == ST_OK &&
+           strstr(buf_text(&status), "\nquorum: yes\n") != NULL;
+}
+
+static enum status unreachable_mount(const struct source *s,
+                                     struct fault *reterr)
+{
+    return fault_set(reterr, ST_NO_LEADER, "the mount at %s does not work",
+                     s->mount);
+}
+
+/* Reads an attribute of the mount's root. */
+static bool read_number(const struct source *s, const char *name, int base,
+                        uint64_t *ret)
+{
+    char text[32] = "";
+    const bool is_read = getxattr(s->mount, name, text, sizeof text - 1) >= 0;
+    *ret = strtoull(text, NULL, base);
+    return is_read;
+}
+
+/* A root is a file if one of its versions is. */
+static bool is_file(const struct source *s, size_t root)
+{
+    struct ledger *l = s->side.ledger;
+    const struct entry *base = &ledger_root(l, root)->base;
+    struct stat found;
+    if (base->kind != ENTRY_NONE) {
+        return base->kind != ENTRY_DIRECTORY;
+    }
+    return (lstat(l->roots[root].source, &found) == 0 ||
+            lstat(l->roots[root].local, &found) == 0) &&
+           !S_ISDIR(found.st_mode);
+}
+
+static enum status open_root(struct source *s, size_t i, struct fault *reterr)
+{
+    char mount[PATH_MAX], shown[PATH_MAX], prefix[PATH_MAX] = "";
+    const char *path = side_root(&s->side, i);
+    struct source_root *root = &s->roots[i];
+    if (!mount_table_find_path(path, mount, shown) || strcmp(shown, "/") != 0 ||
+        (i > 0 && strcmp(mount, s->mount) != 0)) {
+        return fault_set(reterr, ST_INVALID,
+                         "%s is not on %s: correct SOURCE or --source", path,
+                         i > 0 ? s->mount : "a keelfs mount");
+    }
+    memcpy(s->mount, mount, sizeof mount);
+    if (getxattr(mount, "user.keelfs.key", prefix, sizeof prefix - 1) < 0) {
+        return unreachable_mount(s, reterr);
+    }
+    scoped_buf key = {0};
+    buf_puts(&key, prefix);
+    key.size -= key.size > 0 && prefix[key.size - 1] == '/';
+    buf_puts(&key, path + strlen(mount));
+    root->key = arena_text(&s->arena, buf_bytes(&key));
+    root->is_file = is_file(s, i);
+    struct bytes directory = bytes_of(path);
+    if (root->is_file) {
+        directory.size = (size_t)(safe_path_last(path) - path) - 1;
+    }
+    root->directory = arena_text(&s->arena, directory);
+    root->is_first_of_directory = true;
+    for (size_t k = 0; k < i; k++) {
+        root->is_first_of_directory &=
+            strcmp(s->roots[k].directory, root->directory) != 0;
+    }
+    return ST_OK;
+}
+
+enum status source_open(struct source *s, struct fault *reterr)
+{
+    enum status st = ST_OK;
+    for (size_t i = 0; i < s->side.ledger->roots_count && st == ST_OK; i++) {
+        st = open_root(s, i, reterr);
+    }
+    if (st == ST_OK) {
+        const char *file = safe_path_last(side_root(&s->side, 0));
+        board_init(&s->board, s->roots[0].directory,
+                   s->roots[0].is_file ? file : NULL, s->side.machine);
+    }
+    return st;
+}
+
+void source_close(struct source *s)
+{
+    board_fini(&s->board);
+    arena_fini(&s->arena);
+}
+
+int source_watch(const struct source *s, int eventfd)
+{
+    int error = 0;
+    for (size_t i = 0; i < s->side.ledger->roots_count && error == 0; i++) {
+        if (s->roots[i].is_first_of_directory) {
+            error = change_log_watch(s->mount, s->roots[i].directory, eventfd);
+        }
+    }
+    return error;
+}
+
+/* --- reading paths; these functions return 0 or an errno --- */
+
+static void read_earlier(int fd, struct share_path *p)
+{
+    uint8_t value[sizeof p->earlier.all];
+    const ssize_t size = fgetxattr(fd, KV_TRIAL_EARLIER, value, sizeof value);
+    for (ssize_t at = 0; at + 8 <= size; at += 8) {
+        versions_add(&p->earlier, get_u64(value + at));
+    }
+    if (p->earlier.count > 0 && p->earlier.all[p->earlier.count - 1] !=
+                                    entry_fingerprint(p->key, &p->shared)) {
+        p->earlier.count = 0;
+    }
+}
+
+/* docs/guides/AUTHORS.md has the fields. */
+static bool is_by_plain_keelfs(int fd)
+{
+    char author[1024] = "";
+    (void)fgetxattr(fd, "user.keelfs.author", author, sizeof author - 1);
+    const char *program = strstr(author, " program=keelfs");
+    const char *end =
+        program != NULL ? program + strlen(" program=keelfs") : "?";
+    return *end == '\0' || *end == ' ';
+}
+
+static int read_attributes(const struct source *s, int fd, struct share_path *p)
+{
+    const struct verdict *v = &s->board.verdict;
+    char revision[24] = "";
+    if (p->revision == REVISION_UNKNOWN) {
+        if (fgetxattr(fd, "user.keelfs.mod_revision", revision,
+                      sizeof revision - 1) < 0 &&
+            errno != ENODATA && errno != ENOENT && errno != ESTALE) {
+            return errno;
+        }
+        p->revision = strtoll(revision, NULL, 10);
+    }
+    p->may_be_mirrored = (v->serial == 0 || v->cluster != s->board.cluster) &&
+                         is_by_plain_keelfs(fd);
+    if (s->side.ledger->joined != 0 && !entry_equal(&p->shared, &p->base)) {
+        read_earlier(fd, p);
+    }
+    return 0;
+}
+
+/* The paths of one directory follow each other, and each lookup is a request.
+ */
+struct cursor {
+    struct buf parent; /* its key; after a failure, that of the path */
+    int directory;
+};
+
+static struct place find_place(const struct source *s, const char *key,
+                               struct cursor *c)
+{
+    const struct bytes parent = {(const uint8_t *)key,
+                                 (size_t)(safe_path_last(key) - key)};
+    if (parent.size > 0 && bytes_equal(parent, buf_bytes(&c->parent)) &&
+        c->directory >= 0) {
+        return (struct place){c->directory, safe_path_last(key)};
+    }
+    (void)close(c->directory);
+    buf_clear(&c->parent);
+    buf_append(&c->parent, parent);
+    const struct place at = side_place(&s->side, key);
+    c->directory = at.directory;
+    return at;
+}
+
+/* A path that changes meanwhile comes up again in the next list. The store's
+ * roles can deny this machine a file that it can list, which then stays as it
+ * was. */
+static int read_path(struct source *s, struct share_path *p, int64_t revision,
+                     struct cursor *c)
+{
+    const bool is_root = p->key[1] == '\0';
+    const struct place at = find_place(s, p->key, c);
+    scoped_reading r = {.fd = -1};
+    int error = at.directory < 0 && !side_is_missing(errno) ? errno : 0;
+    if (at.directory >= 0) {
+        error = side_look(at, is_root, &r);
+        error = error == 0 ? side_read(&s->side, at, is_root, &r) : error;
+    }
+    if (error == EAGAIN || error == ESTALE || (error == EACCES && !is_root)) {
+        p->shared = p->shared.kind != ENTRY_NONE ? p->shared : p->base;
+        p->revision = error == EACCES ? revision : REVISION_UNKNOWN;
+        return 0;
+    }
+    if (error != 0) {
+        return error;
+    }
+    p->shared = r.entry;
+    p->revision = r.stat.st_mode != 0 ? revision : REVISION_UNKNOWN;
+    p->earlier.count = 0;
+    return r.entry.kind == ENTRY_FILE ? read_attributes(s, r.fd, p) : 0;
+}
+
+/* Counts the changes in s->changes. The root's revision is mostly the board's.
+ */
+static int read_listed(struct source *s, const struct source_list *list,
+                       struct buf *reterr_key)
+{
+    struct ledger *l = s->side.ledger;
+    struct cursor c = {.directory = -1};
+    int error = 0;
+    ledger_each(p, l)
+    {
+        if (omap_find(&list->paths, p->node.key) == NULL) {
+            s->changes += p->shared.kind != ENTRY_NONE;
+            p->shared = *ENTRY_MISSING;
+            p->revision = REVISION_UNKNOWN;
+        }
+    }
+    for (struct omap_node *n = omap_first(&list->paths);
+         n != NULL && error == 0; n = omap_next(n)) {
+        const int64_t revision = ((struct listed_path *)n)->revision;
+        struct share_path *p = ledger_get(l, (const char *)n->key.data);
+        const struct entry old = p->shared;
+        const int64_t old_revision = p->revision;
+        if (revision != REVISION_UNKNOWN && revision == old_revision) {
+            continue;
+        }
+        error = read_path(s, p, revision, &c);
+        s->changes += !entry_equal(&old, &p->shared) ||
+                      (old.kind == ENTRY_FILE && old_revision != p->revision);
+        buf_puts(reterr_key, error != 0 ? p->key : "");
+        if (s->on_path != NULL) {
+            s->on_path(s->arg);
+        }
+    }
+    (void)close(c.directory);
+    buf_fini(&c.parent);
+    return error;
+}
+
+/* --- keeping up --- */
+
+/* A new account changes the owners that the mount shows, without an event. */
+static uint64_t name_accounts(void)
+{
+    scoped_buf all = {0};
+    struct accounts accounts;
+    (void)accounts_read(&accounts);
+    for (enum account_kind kind = 0; kind < ACCOUNT_KINDS; kind++) {
+        for (size_t i = 0; i < accounts.of[kind].count; i++) {
+            write_u32(&all, accounts.of[kind].all[i].local_id);
+            write_u32(&all, accounts.of[kind].all[i].name_id);
+        }
+    }
+    accounts_fini(&accounts);
+    return hash_of(buf_bytes(&all));
+}
+
+bool source_has_new_accounts(const struct source *s)
+{
+    return name_accounts() != s->side.ledger->accounts;
+}
+
+/* A restored cluster can have other contents at the same revisions. */
+static int read_board(struct source *s, int64_t revision)
+{
+    struct ledger *l = s->side.ledger;
+    s->board.verdict.serial = s->board.verdict.serial != 0
+                                  ? s->board.verdict.serial
+                                  : l->verdict_serial;
+    const int error = board_read(&s->board);
+    if (error == 0 && l->joined != 0 &&
+        (s->board.cluster != l->cluster ||
+         s->board.verdict.serial < l->verdict_serial)) {
+        l->revision = 0;
+    }
+    s->changes++;
+    s->has_read_board = error == 0;
+    s->board_revision = revision;
+    return error;
+}
+
+static void expire(struct ledger *l)
+{
+    const uint64_t accounts = name_accounts();
+    ledger_each(p, l)
+    {
+        const bool has_owner = (p->shared.uid | p->shared.gid) != 0;
+        if (l->revision == 0 || (has_owner && accounts != l->accounts)) {
+            p->revision = REVISION_UNKNOWN;
+        }
+    }
+    l->accounts = accounts;
+    l->revision = 1;
+}
+
+static int read_once(struct source *s, bool *ret_has_changed,
+                     struct buf *reterr_key)
+{
+    struct source_list list = {0};
+    int error = source_list_all(s, &list);
+    const bool is_board_due = !s->has_read_board || list.board_revision == 0 ||
+                              list.board_revision != s->board_revision;
+    if (error == 0 && is_board_due) {
+        error = read_board(s, list.board_revision);
+    }
+    const uint64_t changes = s->changes;
+    if (error == 0) {
+        expire(s->side.ledger);
+        error = read_listed(s, &list, reterr_key);
+    }
+    /* A verdict that is newer than the list may be about other files. */
+    const struct verdict *v = &s->board.verdict;
+    *ret_has_changed =
+        s->changes != changes || (is_board_due && list.board_revision != 0 &&
+                                  v->cluster == s->board.cluster &&
+                                  v->version.revision > list.newest_revision);
+    arena_fini(&list.arena);
+    return error;
+}
+
+/* The last pass shows that nothing has changed while the files were read. */
+enum status source_refresh(struct source *s, struct fault *reterr)
+{
+    scoped_buf key = {0}, path = {0};
+    const uint64_t cluster = s->board.cluster;
+    uint64_t stale_since = 0;
+    bool has_changed = true;
+    int error = 0;
+    if (!read_number(s, "user.keelfs.cluster_id", 16, &s->board.cluster)) {
+        return unreachable_mount(s, reterr);
+    }
+    s->has_read_board &= s->board.cluster == cluster;
+    for (int i = 0; i < PASSES_MAX && error == 0 && has_changed; i++) {
+        error = read_once(s, &has_changed, &key);
+    }
+    /* A mount that has gone meanwhile would look like missing files. */
+    const bool is_current =
+        (read_number(s, "user.keelfs.stale_since", 10, &stale_since) ||
+         (errno == ENODATA && file_exists(s->mount, ".keelfs"))) &&
+        stale_since == 0;
+    if (!is_current || (error != 0 && !source_is_reachable(s->mount))) {
+        s->has_read_board = false;
+        return unreachable_mount(s, reterr);
+    }
+    ledger_put_path(s->side.ledger, key.size > 0 ? buf_text(&key) : "A", true,
+                    &path);
+    return error == 0 ? ST_OK
+                      : fault_sys(reterr, error, "cannot take a copy of %s",
+                                  buf_text(&path));
+}

@@ -1,0 +1,147 @@
+#include "cmd/share/cluster/source_list.h"
+
+#include <errno.h>
+#include <fcntl.h>
+
+#include "cmd/share/cluster/change_log.h"
+#include "lib/base/dir.h"
+#include "lib/base/safe_path.h"
+#include "lib/base/text.h"
+
+/* A key can be a file's and a directory's at once. The mount shows the latter.
+ */
+static void add(struct source_list *to, struct bytes key, int64_t revision)
+{
+    struct listed_path *p = (void *)omap_find(&to->paths, key);
+    if (p == NULL) {
+        p = arena_get_zeroed(&to->arena, sizeof *p);
+        p->node.key = bytes_of(arena_text(&to->arena, key));
+        p->revision = REVISION_NONE;
+        (void)omap_insert(&to->paths, &p->node);
+    }
+    p->revision = revision > p->revision ? revision : p->revision;
+}
+
+/* --- from the keys --- */
+
+struct listing {
+    const struct source *source;
+    const char *directory;
+    struct source_list *list;
+};
+
+/* Adds the path and those above it, up to the first name that is not shared. */
+static void add_path(struct source_list *to, size_t root, const char *rest,
+                     int64_t revision)
+{
+    scoped_buf key = {0};
+    buf_append_byte(&key, (uint8_t)('A' + root));
+    for (int depth = 0; rest[0] != '\0' && strcmp(rest, "/") != 0; depth++) {
+        const size_t size = strcspn(rest + 1, "/"), start = key.size + 1;
+        add(to, buf_bytes(&key), REVISION_NONE);
+        buf_append(&key, (struct bytes){(const uint8_t *)rest, size + 1});
+        const char *name = buf_text(&key) + start;
+        if ((size <= 2 && strspn(name, ".") == size) || size > NAME_MAX ||
+            depth + 1 >= SIDE_DEPTH_MAX || name_is_scratch(name)) {
+            return;
+        }
+        rest += size + 1;
+    }
+    add(to, buf_bytes(&key), revision);
+}
+
+static void note_key(void *arg, char *key, int64_t revision)
+{
+    const struct listing *l = arg;
+    const struct source *s = l->source;
+    const char *first = s->roots[0].key;
+    const size_t home = s->roots[0].is_file
+                            ? (size_t)(safe_path_last(first) - first) - 1
+                            : strlen(first);
+    if (revision > l->list->newest_revision) {
+        l->list->newest_revision = revision;
+    }
+    if (strncmp(key, first, home) == 0 && strcmp(key + home, "/") == 0) {
+        l->list->board_revision = revision;
+    }
+    for (size_t i = 0; i < s->side.ledger->roots_count; i++) {
+        const size_t size = strlen(s->roots[i].key);
+        if (strcmp(s->roots[i].directory, l->directory) == 0 &&
+            strncmp(key, s->roots[i].key, size) == 0 &&
+            (key[size] == '\0' || key[size] == '/')) {
+            add_path(l->list, i, key + size, revision);
+        }
+    }
+}
+
+/* --- from the directories --- */
+
+/* NOLINTNEXTLINE(misc-no-recursion): SIDE_DEPTH_MAX limits it */
+static int walk(struct place at, struct buf *key, int depth,
+                struct source_list *to)
+{
+    const size_t size = key->size;
+    scoped_dir dir = dir_of(
+        side_open(at.directory, at.name, O_RDONLY | O_DIRECTORY, depth == 0));
+    int error = 0;
+    if (dir.error != ENOENT) {
+        add(to, buf_bytes(key), REVISION_UNKNOWN);
+    }
+    dir_each (name, &dir) {
+        buf_printf(key, "/%s", name);
+        if (error == 0 && depth + 1 < SIDE_DEPTH_MAX &&
+            !name_is_scratch(name)) {
+            error = walk((struct place){dir.fd, name}, key, depth + 1, to);
+        }
+        key->size = size;
+    }
+    const bool is_leaf = side_is_missing(dir.error) || dir.error == EACCES;
+    return error != 0 || is_leaf ? error : dir.error;
+}
+
+static int walk_root(const struct side *s, size_t root, struct source_list *to)
+{
+    scoped_buf key = {0};
+    buf_append_byte(&key, (uint8_t)('A' + root));
+    scoped_place at = side_place(s, buf_text(&key));
+    if (at.directory < 0) {
+        return side_is_missing(errno) ? 0 : errno;
+    }
+    return walk(at, &key, 0, to);
+}
+
+/* The keys cannot be listed if the directory is missing or very large, or if
+ * the machine's roles deny it a part. A mount point exists even without a key.
+ */
+static int list_directory(const struct source *s, const char *directory,
+                          struct source_list *to)
+{
+    struct listing listing = {s, directory, to};
+    const int failure =
+        change_log_list(s->mount, directory, note_key, &listing);
+    const bool walks = failure == EFBIG || failure == EACCES ||
+                       failure == EINVAL || side_is_missing(failure);
+    int error = walks ? 0 : failure;
+    for (size_t i = 0; i < s->side.ledger->roots_count && error == 0; i++) {
+        if (strcmp(s->roots[i].directory, directory) != 0) {
+            continue;
+        }
+        if (walks) {
+            error = walk_root(&s->side, i, to);
+        } else if (strcmp(side_root(&s->side, i), s->mount) == 0) {
+            add_path(to, i, "", REVISION_NONE);
+        }
+    }
+    return error;
+}
+
+int source_list_all(const struct source *s, struct source_list *to)
+{
+    int error = 0;
+    for (size_t i = 0; i < s->side.ledger->roots_count && error == 0; i++) {
+        if (s->roots[i].is_first_of_directory) {
+            error = list_directory(s, s->roots[i].directory, to);
+        }
+    }
+    return error;
+}

@@ -1,0 +1,27 @@
+/* Lists the paths that a root has on the mount, for source.c. */
+#ifndef CMD_SHARE_CLUSTER_SOURCE_LIST_H
+#define CMD_SHARE_CLUSTER_SOURCE_LIST_H
+
+#include "cmd/share/cluster/source.h"
+
+#define REVISION_UNKNOWN 0
+#define REVISION_NONE    (-1) /* of a directory without a marker */
+
+struct listed_path {
+    struct omap_node node; /* by the ledger's key, which ends with a NUL */
+    int64_t revision;
+};
+
+/* A zeroed struct is empty. It has the directories above each path too. */
+struct source_list {
+    struct arena arena;
+    struct omap paths;
+    int64_t newest_revision; /* of all keys that were listed */
+    int64_t board_revision;  /* of the marker that has the board */
+};
+
+/* Takes one request for each directory that holds roots. Where that fails, it
+ * walks the tree, which finds no revisions. Returns 0 or an errno. */
+int source_list_all(const struct source *s, struct source_list *to);
+
+#endif

@@ -1,0 +1,55 @@
+/* A share's *board*: the verdict and the machines' records, which are extended
+ * attributes of a directory on the mount (lib/kv/trial.h). They therefore have
+ * the rights of the share itself.
+ *
+ * A machine claims the next trial by creating the verdict's next serial number,
+ * in which only one can succeed. It then replaces the value: regularly to show
+ * that it is alive, and finally with its verdict. The functions that return an
+ * int return 0 or an errno. */
+#ifndef CMD_SHARE_CLUSTER_TRIAL_ATTRS_H
+#define CMD_SHARE_CLUSTER_TRIAL_ATTRS_H
+
+#include "cmd/share/rules/rules.h"
+
+struct board {
+    const char *directory, *machine;
+    char prefix[32];  /* of its attributes, with the scope */
+    uint64_t cluster; /* the caller sets it */
+
+    /* The results of board_read(). */
+    struct verdict verdict;
+    struct verdict turn; /* the record of this machine's lane */
+    struct machine_record *others;
+    size_t others_count;
+    struct buf names;    /* of the records, in that order, each with a NUL */
+    struct buf own;      /* likewise, of this machine's */
+    bool is_unsupported; /* as on stock etcd */
+};
+
+/* `file` is the name of the share's first root if that is a file, or NULL. The
+ * caller keeps the texts. */
+void board_init(struct board *b, const char *directory, const char *file,
+                const char *machine);
+void board_fini(struct board *b);
+/* A missing directory has an empty board. */
+int board_read(struct board *b);
+
+/* EEXIST: another machine has claimed the trial. */
+int board_claim(struct board *b, const struct verdict *v);
+/* ENODATA: another machine has taken the trial over. */
+int board_replace(const struct board *b, const struct verdict *v);
+/* Gives a new share an empty verdict, which shows that it is no standby's. */
+void board_begin(struct board *b);
+
+/* Stores this machine's record, unless it is there. NULL removes it. `share` is
+ * the share's name on this machine. The words of `files` follow, as far as they
+ * fit (summary.h). */
+int board_tell(struct board *b, const struct machine_record *record,
+               const char *share, const char *files);
+/* Stores the share's name and paths (summary.h), unless they are there. */
+int board_describe(const struct board *b, const char *paths);
+/* Removes the records of other machines' failures. Those machines write them
+ * again if they still exist. */
+void board_drop_failures(const struct board *b);
+
+#endif

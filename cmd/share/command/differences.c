@@ -1,0 +1,126 @@
+#include "cmd/share/command/differences.h"
+
+#include <stdio.h>
+#include <unistd.h>
+
+#include "cmd/ctl/unified_diff.h"
+#include "cmd/share/owners/owners_walk.h"
+#include "cmd/share/rules/path_rules.h"
+#include "lib/base/quote.h"
+#include "lib/base/text.h"
+
+#define LISTED_MAX 30
+
+/* Returns NULL if the versions are equal. */
+static const char *difference(const struct entry *local,
+                              const struct entry *shared)
+{
+    if (local->kind == ENTRY_NONE || shared->kind == ENTRY_NONE) {
+        return local->kind != ENTRY_NONE    ? "only here"
+               : shared->kind != ENTRY_NONE ? "only in the cluster"
+                                            : NULL;
+    }
+    if (local->kind != shared->kind ||
+        memcmp(local->hash, shared->hash, SHA256_SIZE) != 0) {
+        return "other contents";
+    }
+    return local->mode != shared->mode ? "another mode" : NULL;
+}
+
+size_t differences_list(struct ledger *l, size_t root)
+{
+    size_t count = 0;
+    paths_observe(l);
+    ledger_each(p, l)
+    {
+        const char *how = key_root(p->key) == root && p->state != PATH_OWN
+                              ? difference(&p->local, &p->shared)
+                              : NULL;
+        if (how != NULL && count == 0) {
+            (void)printf("These local files differ from %s:\n",
+                         l->roots[root].source);
+        }
+        if (how != NULL && ++count <= LISTED_MAX) {
+            scoped_buf path = {0}, shown = {0};
+            ledger_put_path(l, p->key, false, &path);
+            quote_put(&shown, buf_bytes(&path), QUOTE_LINE);
+            (void)printf("  %s (%s)\n", buf_text(&shown), how);
+        }
+    }
+    if (count > LISTED_MAX) {
+        (void)printf("  and %zu more\n", count - LISTED_MAX);
+    }
+    return count;
+}
+
+struct shown {
+    struct diff_file file;
+    struct buf name, owner, contents;
+};
+
+static void shown_fini(struct shown *s)
+{
+    buf_fini(&s->name);
+    buf_fini(&s->owner);
+    buf_fini(&s->contents);
+}
+
+static bool is_closed(const struct entry *e)
+{
+    return e->kind == ENTRY_DIRECTORY && (e->mode & S_IXOTH) == 0;
+}
+
+/* A diff also shows versions from directories that this machine lacks. */
+static bool is_hidden(struct ledger *l, const struct share_path *p)
+{
+    bool is = !path_is_public(l, p);
+    while (!is && (p = ledger_parent(l, p)) != NULL) {
+        is = is_closed(&p->shared) || is_closed(&p->tried);
+    }
+    return is;
+}
+
+/* Returns NULL for a missing version. */
+static const struct diff_file *show(struct runner *r, const char *key,
+                                    const struct entry *e, bool is_shared,
+                                    struct shown *s)
+{
+    static const mode_t types[] = {[ENTRY_FILE] = S_IFREG,
+                                   [ENTRY_DIRECTORY] = S_IFDIR,
+                                   [ENTRY_LINK] = S_IFLNK | 0777};
+    const bool is_lost = entry_has_contents(e) &&
+                         blobs_get(&r->records.blobs, e, &s->contents) != 0;
+    ledger_put_path(&r->world.ledger, key, false, &s->name);
+    owners_put_account(&s->owner, ACCOUNT_USER, e->uid);
+    buf_append_byte(&s->owner, ':');
+    owners_put_account(&s->owner, ACCOUNT_GROUP, e->gid);
+    s->file = (struct diff_file){
+        .name = buf_bytes(&s->name),
+        .mode = types[e->kind] | e->mode,
+        .owner = buf_bytes(&s->owner),
+        .contents = is_lost ? (struct bytes){e->hash, SHA256_SIZE}
+                            : buf_bytes(&s->contents),
+        .is_binary =
+            is_lost || strlen(buf_text(&s->contents)) != s->contents.size};
+    /* Without a terminal, the output may go to a log. */
+    struct ledger *l = &r->world.ledger;
+    const bool is_private =
+        (e->kind == ENTRY_FILE && (e->mode & S_IROTH) == 0) ||
+        is_hidden(l, ledger_get(l, key));
+    s->file.is_secret = is_private && !isatty(STDOUT_FILENO);
+    s->file.contents.data = is_lost ? e->hash : s->contents.data;
+    (void)snprintf(s->file.label, sizeof s->file.label, "%s",
+                   is_shared ? "in the cluster" : "on this machine");
+    return e->kind != ENTRY_NONE ? &s->file : NULL;
+}
+
+void differences_print(struct runner *r, const char *key,
+                       const struct entry *from, const struct entry *to,
+                       bool is_to_shared)
+{
+    struct shown old = {0}, now = {0};
+    diff_print(show(r, key, from, !is_to_shared, &old),
+               show(r, key, to, is_to_shared, &now));
+    shown_fini(&old);
+    shown_fini(&now);
+}

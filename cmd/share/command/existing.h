@@ -1,0 +1,21 @@
+/* This machine's shares: finding, listing and stopping them. */
+#ifndef CMD_SHARE_COMMAND_EXISTING_H
+#define CMD_SHARE_COMMAND_EXISTING_H
+
+#include "cmd/local/units.h"
+#include "cmd/share/settings.h"
+
+/* Returns the name of the enabled or running share that is called `name` or has
+ * one of these units, or NULL. */
+const char *existing_find(struct arena *arena, const char *name,
+                          const struct units *units);
+/* Returns a share other than `name` with a root that has this resolved path, or
+ * NULL. Without `must_contain`, the root may also lie in the path. */
+const char *existing_overlap(struct arena *arena, const char *name,
+                             const char *path, bool must_contain);
+void existing_list(void);
+void existing_print_flags(const struct share_settings *s);
+/* Stops and disables the share, and removes what `keelfs share` has written. */
+bool existing_remove(const char *name);
+
+#endif

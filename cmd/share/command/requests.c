@@ -1,0 +1,186 @@
+#include "cmd/share/command/requests.h"
+
+#include <inttypes.h>
+#include <signal.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "cmd/common/job.h"
+#include "cmd/common/progress.h"
+#include "cmd/ctl/message.h"
+#include "cmd/local/local_machine.h"
+#include "cmd/share/command/differences.h"
+#include "cmd/share/owners/owners.h"
+#include "cmd/share/state.h"
+#include "lib/base/file.h"
+#include "lib/base/text.h"
+
+#define POLL_MS    100
+#define TIMEOUT_NS (600 * SECOND_NS)
+#define FINISH_NS  (30 * SECOND_NS)
+
+static enum status explain(const struct share_settings *s,
+                           const struct buf *details, struct fault *reterr)
+{
+    scoped_arena arena = {0};
+    char *rest = arena_text(&arena, bytes_of(fields_get(details, "findings")));
+    struct owners_finding first;
+    return owners_next_finding(&rest, &first)
+               ? fault_set(reterr, ST_INVALID, "%s", first.problem)
+               : fault_set(reterr, ST_INVALID,
+                           "the files still differ: see 'journalctl -u %s'",
+                           s->share);
+}
+
+/* A restart of the share forgets the order. */
+static enum status await_order(const struct share_settings *s, const char *id,
+                               int64_t timeout_ns, struct buf *details,
+                               struct fault *reterr)
+{
+    scoped_arena arena = {0};
+    const int64_t deadline_ns = job_now_ns() + timeout_ns;
+    const struct unit *unit = unit_read_one(&arena, s->share);
+    const pid_t pid = unit != NULL ? (pid_t)unit->main_pid : 0;
+    while (!fields_has(details, "served", id)) {
+        if (pid <= 0 || kill(pid, 0) != 0) {
+            return fault_set(reterr, ST_IO,
+                             "%s has stopped: see 'journalctl -u %s'", s->share,
+                             s->share);
+        }
+        if (job_now_ns() >= deadline_ns) {
+            return fault_set(reterr, ST_TIMEOUT,
+                             "%s has not finished in ten minutes: see 'keelfs "
+                             "status'",
+                             s->share);
+        }
+        progress_moved(NULL, 0, 0);
+        machine_sleep_ms(POLL_MS);
+        share_state_read(share_machine_root(), s->name, SHARE_DETAILS, details);
+    }
+    return ST_OK;
+}
+
+static enum status give(const struct share_settings *s, enum share_order order,
+                        int64_t timeout_ns, struct fault *reterr)
+{
+    static const char *const words[] = ORDER_WORDS;
+    scoped_buf id = {0}, text = {0}, details = {0};
+    buf_printf(&id, "%d-%" PRId64, getpid(), job_now_ns());
+    buf_printf(&text, "%s %s", words[order], buf_text(&id));
+    enum status st =
+        share_message_send(s->name, SHARE_ORDER, buf_text(&text), reterr);
+    (void)fflush(stdout);
+    progress_begin("waiting for the service", NULL);
+    st = st == ST_OK
+             ? await_order(s, buf_text(&id), timeout_ns, &details, reterr)
+             : st;
+    progress_end();
+    if (st == ST_OK && !fields_has(&details, "copies", "")) {
+        (void)printf("The files that differed are saved in %s.\n",
+                     fields_get(&details, "copies"));
+    }
+    return st == ST_OK && fields_has(&details, "differs", "yes")
+               ? explain(s, &details, reterr)
+               : st;
+}
+
+enum status orders_give(const struct share_settings *s, enum share_order order,
+                        struct fault *reterr)
+{
+    return give(s, order, TIMEOUT_NS, reterr);
+}
+
+void orders_let_finish(const struct share_settings *s)
+{
+    struct fault unused;
+    if (source_is_reachable(s->mount)) {
+        (void)give(s, ORDER_NONE, FINISH_NS, &unused);
+    }
+}
+
+/* --- --reset and --publish --- */
+
+/* A missing source returns with the local versions. The other machines probably
+ * have the bases, which are in `tried`. */
+static void preview_return(struct runner *r, const struct share_path *p)
+{
+    const bool is_missing = p->shared.kind == ENTRY_NONE;
+    const bool is_root = p->key[1] == '\0';
+    const bool is_edited =
+        p->package != PACKAGE_PRISTINE && !entry_equal(&p->local, &p->tried);
+    if (is_missing && is_root) {
+        differences_print(r, p->key, &p->shared, &p->local, false);
+    } else if (is_edited) {
+        differences_print(r, p->key, is_missing ? &p->tried : &p->shared,
+                          &p->local, false);
+    }
+}
+
+/* It runs the rules on a copy of the share's ledger, which it does not save.
+ * Returns whether the order replaces more than the share would by itself. */
+static bool preview(struct runner *r, enum share_order order)
+{
+    struct share_world *w = &r->world;
+    struct fault why;
+    bool replaces = false;
+    ctl_check(runner_open(r, &why), &why);
+    ctl_check(runner_read(r, &why), &why);
+    (void)w->read_service(w);
+    ledger_each(p, &w->ledger)
+    { /* the order moves the bases that it overrules */
+        p->tried = p->base;
+    }
+    w->memory.order = order;
+    w->decision = rules_decide(&w->ledger, &w->memory, &w->facts);
+    const struct decision d = w->decision;
+    if (d.state == SHARE_UNINSTALLED) {
+        ctl_fail(CTL_ERROR,
+                 "this machine no longer has %s: install it, or run 'keelfs "
+                 "share --stop %s'",
+                 r->settings.units, r->settings.name);
+    }
+    ledger_each(p, &w->ledger)
+    {
+        const bool is_reset = order == ORDER_RESET;
+        if (d.lost == LOST_SHARED_ROOT && !is_reset) {
+            preview_return(r, p);
+        }
+        const bool is_shown =
+            d.state != SHARE_LOST &&
+            p->state == (is_reset ? PATH_INCOMING : PATH_EDITED);
+        if (is_shown) {
+            differences_print(r, p->key, is_reset ? &p->local : &p->shared,
+                              is_reset ? &p->shared : &p->local, is_reset);
+        }
+        replaces |= is_shown && (is_reset || !entry_equal(&p->base, &p->tried));
+    }
+    return replaces || (d.state == SHARE_LOST && order == ORDER_PUBLISH);
+}
+
+void orders_resolve(const struct share_settings *s, enum share_order order,
+                    bool is_confirmed)
+{
+    static struct runner runner;
+    char dir[PATH_MAX];
+    struct fault why;
+    if (!file_exists(share_run_dir(share_machine_root(), s->name, dir),
+                     SHARE_STATE)) {
+        ctl_fail(CTL_ERROR, "%s does not run: first run 'systemctl start %s'",
+                 s->share, s->share);
+    }
+    runner_init(&runner, s);
+    if (preview(&runner, order) && !is_confirmed) {
+        ctl_confirm(order == ORDER_RESET
+                        ? "Replace this machine's files by the shared ones?"
+                        : "Give all machines this one's files?",
+                    "--yes");
+    }
+    const bool keeps_packaged = runner.world.decision.counts[PATH_PACKAGED] > 0;
+    runner_fini(&runner);
+    if (orders_give(s, order, &why) != ST_OK) {
+        ctl_fail(CTL_ERROR, "%s", why.text);
+    }
+    (void)printf("This machine and the cluster have the same files of %s%s.\n",
+                 s->name,
+                 keeps_packaged ? ", apart from packages' changes" : "");
+}

@@ -1,0 +1,458 @@
+/* `keelfs share`. It carries out a plan, and takes it back after a failure. */
+
+#include <signal.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "cmd/common/progress.h"
+#include "cmd/ctl/message.h"
+#include "cmd/local/local_machine.h"
+#include "cmd/local/service_search.h"
+#include "cmd/share/cluster/seeding.h"
+#include "cmd/share/command/existing.h"
+#include "cmd/share/command/plan.h"
+#include "cmd/share/command/requests.h"
+#include "cmd/share/commands.h"
+#include "cmd/share/service/check.h"
+#include "cmd/share/state.h"
+#include "lib/base/text.h"
+
+#define SETTINGS_FLAGS "source,check,restart,ignore,no-trial,owners,own-writes"
+
+const struct ctl_flag ctl_share_flags[] = {
+    {"directory", 0, CTL_LIST, "",
+     "<PATH> Share this directory or file, instead of what keelfs finds; may "
+     "be repeated, and adds to an existing share"},
+    {"source", 0, CTL_TEXT, "",
+     "<PATH> Keep the first directory at this path on the mount; by default at "
+     "its own path"},
+    {"check", 0, CTL_TEXT, "",
+     "<COMMAND> Run this shell command before each reload, and hold the change "
+     "back if it fails; by default, that of the table of services"},
+    {"restart", 0, CTL_BOOL, "false",
+     "Restart the service after a change, or with =false reload it; by "
+     "default, only a known or checked service is reloaded"},
+    {"ignore", 0, CTL_LIST, "",
+     "<PATTERN> Make the files whose name or path matches this "
+     "machine's own; may be repeated, and '' drops the earlier patterns"},
+    {"no-trial", 0, CTL_BOOL, "false",
+     "Load each change at once, without waiting for one machine to try it"},
+    {"owners", 0, CTL_TEXT, "",
+     "<HOW> Store owners as 'names', the default for a new share, or as "
+     "'numbers'; converts an existing share"},
+    {"own-writes", 0, CTL_TEXT, "",
+     "<WHERE> Keep what the daemon itself writes 'local', or make it 'shared'; "
+     "by default, the table of services decides"},
+    {"reset", 0, CTL_BOOL, "false",
+     "Replace this machine's differing files by the shared ones, and save "
+     "them"},
+    {"publish", 0, CTL_BOOL, "false",
+     "Let this machine's files win where they differ, and wait until they have "
+     "been tried and shared"},
+    {"stop", 0, CTL_BOOL, "false",
+     "Stop sharing on this machine, and keep its files; with --directory, only "
+     "that path"},
+    {"yes", 'y', CTL_BOOL, "false", "Do not ask"},
+    {0}};
+
+/* What has been done, for take_back(). */
+struct setup {
+    struct share_plan *plan;
+    struct buf old_drop_in;
+    uint32_t seeded; /* a bit for each root */
+    bool has_restarted;
+    struct fault why;
+};
+
+/* --- the steps --- */
+
+static enum status run_check(struct setup *u)
+{
+    return check_passes(&u->plan->settings, NULL, NULL)
+               ? ST_OK
+               : fault_set(&u->why, ST_INVALID,
+                           "the check fails, and would hold back every "
+                           "change: correct --check or the files");
+}
+
+/* Only files that go into the cluster must pass. */
+static enum status run_known_check(struct setup *u)
+{
+    struct share_plan *p = u->plan;
+    struct share_settings *s = &p->settings;
+    scoped_buf output = {0};
+    const int status = check_run(s, &output);
+    if (status == CHECK_NO_PROGRAM) {
+        ctl_note("Note: this machine lacks the check's program.");
+        if (!s->restarts && fields_has(&p->variables, "RESTART", "")) {
+            fields_set(&p->variables, "RESTART", RESTART_IF_UNCHECKED);
+            s->restarts = p->lacks_check = true;
+        }
+    } else if (status != 0 && (p->seeds & 1) != 0 && check_applies(s)) {
+        check_report(s, status, &output);
+        return fault_set(
+            &u->why, ST_INVALID,
+            "the check fails, and would hold back every change: "
+            "correct the files, or repeat the command with --check ''");
+    }
+    return ST_OK;
+}
+
+/* A later drop-in or a settings file can override that of `keelfs share`. */
+static enum status write_settings(struct setup *u)
+{
+    const struct share_plan *p = u->plan;
+    scoped_buf text = {0}, effective = {0};
+    buf_append(&text, buf_bytes(&u->old_drop_in));
+    share_drop_in_change(&text, &p->variables);
+    share_drop_in_write(p->settings.name, buf_bytes(&text));
+    if (!systemctl("enable", NULL, p->settings.share) ||
+        !share_settings_load(p->settings.name, &effective)) {
+        return fault_set(&u->why, ST_IO, "cannot enable %s", p->settings.share);
+    }
+    registry_each (variable, &p->variables) {
+        scoped_buf name = {0};
+        buf_printf(&name, "%.*s", (int)strcspn(variable, "="), variable);
+        if (!fields_has(&effective, buf_text(&name),
+                        variable + name.size + 1)) {
+            return fault_set(&u->why, ST_INVALID,
+                             "another setting overrides %s: see 'systemctl cat "
+                             "%s'",
+                             buf_text(&name), p->settings.share);
+        }
+    }
+    return ST_OK;
+}
+
+static bool is_running(const struct share_settings *s)
+{
+    scoped_arena arena = {0};
+    const struct unit *unit = unit_read_one(&arena, s->share);
+    return unit != NULL && unit->active == SYSTEMD_ACTIVE;
+}
+
+/* The first root is the last to be copied, because a machine that finds it
+ * takes only the paths that are there. */
+static enum status seed(struct setup *u)
+{
+    struct share_plan *p = u->plan;
+    const struct ledger *l = &p->runner.world.ledger;
+    for (size_t i = l->roots_count; i-- > 0;) {
+        if ((p->seeds >> i & 1) == 0) {
+            continue;
+        }
+        const bool has_numbers = strcmp(p->settings.owners, "numbers") == 0;
+        const enum status st =
+            seeding_run(&p->runner.source, i,
+                        has_numbers ? OWNERS_NUMBERS : OWNERS_NAMES, &u->why);
+        if (st == ST_EXISTS) {
+            u->seeded = 0; /* that machine may have joined them */
+            return fault_set(&u->why, st,
+                             "another machine has just created %s: run this "
+                             "command again",
+                             l->roots[i].source);
+        }
+        if (st != ST_OK) {
+            return st;
+        }
+        u->seeded |= UINT32_C(1) << i;
+        (void)printf("Copied %s to %s.\n", l->roots[i].local,
+                     l->roots[i].source);
+        (void)fflush(stdout);
+    }
+    return ST_OK;
+}
+
+/* The new share then need not read the source again. */
+static enum status hand_over_ledger(struct setup *u)
+{
+    struct runner *r = &u->plan->runner;
+    r->source.changes = 0;
+    progress_begin("reading", "files");
+    const enum status st = runner_read(r, &u->why);
+    progress_end();
+    return st == ST_OK ? records_save(&r->records, &r->world.ledger, &u->why)
+                       : st;
+}
+
+/* A restart keeps what the share knows about its daemons. */
+static enum status restart_share(struct setup *u)
+{
+    const struct share_settings *s = &u->plan->settings;
+    u->has_restarted = true;
+    const enum status st = write_settings(u);
+    if (st == ST_OK && !systemctl("restart", NULL, s->share)) {
+        return fault_set(&u->why, ST_IO,
+                         "%s has not started: see 'journalctl -u %s'", s->share,
+                         s->share);
+    }
+    return st;
+}
+
+/* The share itself checks the files that it takes from the cluster. */
+static enum status carry_out(struct setup *u)
+{
+    struct share_plan *p = u->plan;
+    const bool has_new_roots = (p->seeds | p->joins) != 0;
+    if (!has_new_roots && p->variables.size == 0 && is_running(&p->settings)) {
+        return share_is_enabled(&p->settings) ? ST_OK : write_settings(u);
+    }
+    const bool checks =
+        p->differences == 0 &&
+        (has_new_roots || !fields_has(&p->variables, "CHECK", ""));
+    enum status st = ST_OK;
+    if (!p->existed && p->settings.has_known_check) {
+        st = run_known_check(u);
+    } else if (checks) {
+        st = run_check(u);
+    }
+    st = st == ST_OK ? seed(u) : st;
+    st = st == ST_OK && !p->existed ? hand_over_ledger(u) : st;
+    st = st == ST_OK ? restart_share(u) : st;
+    if (st != ST_OK || !has_new_roots) {
+        return st;
+    }
+    st = orders_give(&p->settings, ORDER_NONE, &u->why);
+    return st == ST_INVALID && p->differences == 0 ? ST_OK : st;
+}
+
+static void take_back(const struct setup *u)
+{
+    struct share_plan *p = u->plan;
+    const struct share_settings *s = &p->settings;
+    if (!p->existed && u->has_restarted) {
+        (void)existing_remove(s->name);
+    } else if (!p->existed) {
+        records_forget(&p->runner.records);
+    }
+    if (u->has_restarted && (p->existed || u->old_drop_in.size > 0)) {
+        share_drop_in_write(s->name, buf_bytes(&u->old_drop_in));
+        (void)systemctl("daemon-reload", NULL, NULL);
+    }
+    if (u->has_restarted && p->existed) {
+        (void)systemctl("restart", NULL, s->share);
+    }
+    for (size_t i = 0; i < s->roots_count; i++) {
+        if ((u->seeded >> i & 1) != 0) {
+            seeding_undo(&p->runner.source, i);
+        }
+    }
+}
+
+static const char *list_roots(const struct share_settings *s, struct buf *to)
+{
+    for (size_t i = 0; i < s->roots_count; i++) {
+        const char *before = i + 1 < s->roots_count ? ", " : " and ";
+        buf_printf(to, "%s%s", i > 0 ? before : "", s->roots[i].local);
+    }
+    return buf_text(to);
+}
+
+static void print_result(const struct share_plan *p)
+{
+    const struct share_settings *s = &p->settings;
+    const bool restarts = s->restarts || !p->can_reload;
+    scoped_buf roots = {0};
+    const char *when = restarts
+                           ? "on one machine at a time"
+                           : "on one machine first, and then on the others";
+    (void)printf("%s %s shared. A change %s the service %s.\n",
+                 list_roots(s, &roots), s->roots_count > 1 ? "are" : "is",
+                 restarts ? "restarts" : "reloads",
+                 s->has_trial ? when : "at once");
+    if (s->keeps_own_writes) {
+        (void)printf("What the daemon itself writes stays on its machine.\n");
+    }
+    if (p->existed && p->variables.size > 0) {
+        existing_print_flags(s);
+    }
+    (void)fflush(stdout);
+    if (p->lacks_check && p->can_reload) {
+        ctl_note("Note: keelfs does not know whether its reload reads every "
+                 "file and rejects a typo. For reloads, add --check COMMAND or "
+                 "--restart=false.");
+    }
+}
+
+static void share(const struct args *a, const char *name)
+{
+    static struct share_plan plan;
+    struct setup u = {.plan = &plan};
+    scoped_buf error = {0};
+    share_plan_make(&plan, a, name);
+    for (size_t i = 0; i < plan.settings.roots_count; i++) {
+        const char *source = plan.runner.world.ledger.roots[i].source;
+        if ((plan.converts >> i & 1) != 0 &&
+            !owners_convert(source, plan.owners, &error)) {
+            ctl_fail(CTL_ERROR, "%s", buf_text(&error));
+        }
+    }
+    share_drop_in_read(plan.settings.name, &u.old_drop_in);
+    /* A lost connection to this machine must not leave half a share. */
+    (void)signal(SIGHUP, SIG_IGN);
+    (void)signal(SIGPIPE, SIG_IGN);
+    if (carry_out(&u) != ST_OK) {
+        take_back(&u);
+        ctl_fail(CTL_ERROR, "%s. %s was changed", u.why.text,
+                 plan.converts != 0 ? "Nothing but the owners" : "Nothing");
+    }
+    print_result(&plan);
+    buf_fini(&u.old_drop_in);
+    share_plan_fini(&plan);
+}
+
+/* --- an existing share --- */
+
+/* Returns false if this machine has no such share. */
+static bool find_share(struct arena *arena, const char *name,
+                       struct share_settings *ret)
+{
+    scoped_buf variables = {0};
+    struct units units;
+    struct fault why;
+    const enum status st = search_units(arena, name, &units, &why);
+    const char *found = existing_find(arena, name, &units);
+    if (found == NULL || strcmp(found, name) != 0) {
+        ctl_check(st, &why);
+    }
+    if (found == NULL || !share_settings_load(found, &variables)) {
+        return false;
+    }
+    *ret = share_settings_of(arena, found, &variables);
+    return true;
+}
+
+static bool is_named(const struct args *a, const char *root)
+{
+    const char *path;
+    bool is = false;
+    for (size_t i = 0; (path = args_item(a, "directory", i)) != NULL; i++) {
+        is |= path_is_within(path, root) && path_is_within(root, path);
+    }
+    return is;
+}
+
+/* Moves the other paths up. Returns false if there is none. */
+static bool drop_roots(const struct args *a, const struct share_settings *s)
+{
+    scoped_buf variables = {0}, text = {0};
+    char name[VARIABLE_SIZE];
+    size_t kept = 0;
+    for (size_t i = 0; i < SHARE_ROOTS_MAX; i++) {
+        const bool stays =
+            i < s->roots_count && !is_named(a, s->roots[i].local);
+        fields_set(&variables, share_variable("DIRECTORY", i, name), "");
+        fields_set(&variables, share_variable("SOURCE", i, name), "");
+        if (stays) {
+            fields_set(&variables, share_variable("DIRECTORY", kept, name),
+                       s->roots[i].local);
+            fields_set(&variables, share_variable("SOURCE", kept++, name),
+                       s->roots[i].source);
+        }
+    }
+    if (kept == s->roots_count) {
+        ctl_fail(CTL_ERROR, "the share %s has no such path: see 'keelfs share'",
+                 s->name);
+    }
+    if (kept == 0) {
+        return false;
+    }
+    share_drop_in_read(s->name, &text);
+    share_drop_in_change(&text, &variables);
+    share_drop_in_write(s->name, buf_bytes(&text));
+    if (!systemctl("daemon-reload", NULL, NULL) ||
+        !systemctl("try-restart", NULL, s->share)) {
+        ctl_fail(CTL_ERROR, "cannot restart %s: see 'systemctl status %s'",
+                 s->share, s->share);
+    }
+    return true;
+}
+
+static void stop(const struct args *a, const char *name)
+{
+    scoped_arena arena = {0};
+    scoped_buf roots = {0};
+    struct share_settings s;
+    if (!find_share(&arena, name, &s)) {
+        ctl_note("This machine does not share %s.", name);
+        return;
+    }
+    if (is_running(&s)) {
+        orders_let_finish(&s);
+    }
+    if (args_given(a, "directory") && drop_roots(a, &s)) {
+        (void)printf("This machine keeps those files, and shares only the "
+                     "other paths of %s.\n",
+                     s.name);
+        return;
+    }
+    if (!existing_remove(s.name)) {
+        ctl_fail(CTL_ERROR, "cannot stop %s: see 'systemctl status %s'",
+                 s.share, s.share);
+    }
+    (void)printf("This machine no longer shares %s. It keeps its files, and "
+                 "the cluster keeps its copy.\n",
+                 list_roots(&s, &roots));
+}
+
+static void resolve(const struct args *a, const char *name, const char *flag)
+{
+    scoped_arena arena = {0};
+    struct share_settings s;
+    if (!find_share(&arena, name, &s)) {
+        ctl_fail(CTL_ERROR,
+                 "this machine does not share %s: first run 'keelfs share %s'",
+                 name, name);
+    }
+    ctl_warn_ignored(a, flag, "directory," SETTINGS_FLAGS);
+    orders_resolve(&s, args_bool(a, "reset") ? ORDER_RESET : ORDER_PUBLISH,
+                   args_bool(a, "yes"));
+}
+
+int ctl_share(const struct args *a)
+{
+    scoped_buf name = {0};
+    bool has_flag = false;
+    for (const struct ctl_flag *f = ctl_share_flags; f->name != NULL; f++) {
+        has_flag |= args_given(a, f->name);
+    }
+    if (a->words_count > 1 || (a->words_count == 0 && has_flag)) {
+        ctl_fail(CTL_BAD_ARGS, "name one service, as in 'keelfs share nginx'");
+    }
+    if (!file_exists("/run/systemd", "system")) {
+        ctl_fail(
+            CTL_ERROR,
+            "sharing needs systemd, which does not run here: keep the files on "
+            "the mount instead, and link to them");
+    }
+    if (a->words_count == 0) {
+        existing_list();
+        return 0;
+    }
+    if (!unit_parse_name(a->words[0], &name)) {
+        ctl_fail(
+            CTL_BAD_ARGS,
+            "'%s' is not the name of a service or package: for a path, run "
+            "'keelfs share SERVICE --directory PATH'",
+            a->words[0]);
+    }
+    if (geteuid() != 0) {
+        ctl_fail(CTL_ERROR, "only root can share a service: use sudo");
+    }
+    if (args_bool(a, "stop") + args_bool(a, "reset") + args_bool(a, "publish") >
+        1) {
+        ctl_fail(CTL_BAD_ARGS,
+                 "give only one of --reset, --publish and --stop");
+    }
+    (void)signal(SIGIO, SIG_IGN); /* see side.c */
+    if (args_bool(a, "stop")) {
+        ctl_warn_ignored(a, "stop", SETTINGS_FLAGS);
+        stop(a, buf_text(&name));
+    } else if (args_bool(a, "reset") || args_bool(a, "publish")) {
+        resolve(a, buf_text(&name),
+                args_bool(a, "reset") ? "reset" : "publish");
+    } else {
+        share(a, buf_text(&name));
+    }
+    return 0;
+}

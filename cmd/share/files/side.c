@@ -1,0 +1,294 @@
+#include "cmd/share/files/side.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <linux/openat2.h>
+#include <sys/syscall.h>
+#include <sys/xattr.h>
+#include <unistd.h>
+
+#include "lib/base/file.h"
+#include "lib/base/safe_path.h"
+#include "lib/kv/accounts.h"
+#include "lib/kv/trial.h"
+
+#define PINNED  (O_PATH | O_DIRECTORY)
+#define READING (O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_NOCTTY)
+
+static void close_quietly(int *fd)
+{
+    const int error = errno;
+    if (*fd >= 0) {
+        (void)close(*fd);
+    }
+    *fd = -1;
+    errno = error;
+}
+
+void place_close(struct place *p)
+{
+    close_quietly(&p->directory);
+}
+
+void reading_close(struct reading *r)
+{
+    close_quietly(&r->fd);
+}
+
+/* --- finding a path --- */
+
+int side_open(int directory, const char *name, int flags, bool is_root)
+{
+    struct open_how how = {.flags = (uint64_t)(flags | O_CLOEXEC),
+                           .resolve = RESOLVE_NO_SYMLINKS |
+                                      (is_root ? 0 : RESOLVE_NO_XDEV)};
+    return (int)syscall(SYS_openat2, directory, name, &how, sizeof how);
+}
+
+bool side_is_missing(int error)
+{
+    return error == ENOENT || error == ENOTDIR || error == ELOOP ||
+           error == EXDEV;
+}
+
+const char *side_root(const struct side *s, size_t root)
+{
+    const struct share_root *r = &s->ledger->roots[root];
+    return s->is_source ? r->source : r->local;
+}
+
+static struct place open_parent(int at, const char *path, bool is_root)
+{
+    scoped_buf parent = {0};
+    const char *name = safe_path_last(path);
+    buf_append(&parent,
+               (struct bytes){(const uint8_t *)path, (size_t)(name - path)});
+    return (struct place){side_open(at, buf_text(&parent), PINNED, is_root),
+                          name};
+}
+
+struct place side_place(const struct side *s, const char *key)
+{
+    const char *root = side_root(s, key_root(key)), *rest = key_rest(key);
+    if (rest[0] == '\0') {
+        return open_parent(AT_FDCWD, root, true);
+    }
+    struct place top = {side_open(AT_FDCWD, root, PINNED, true), rest};
+    if (top.directory < 0 || strchr(rest, '/') == NULL) {
+        return top;
+    }
+    const struct place found = open_parent(top.directory, rest, false);
+    place_close(&top);
+    return found;
+}
+
+/* --- reading --- */
+
+/* A mount point is not examined, because its server may hang. */
+int side_look(struct place at, bool is_root, struct reading *ret)
+{
+    struct stat *s = &ret->stat;
+    *ret = (struct reading){.fd = -1};
+    int fd = side_open(at.directory, at.name, O_PATH | O_NOFOLLOW, is_root);
+    const int error = fd >= 0 && fstat(fd, s) == 0 ? 0 : errno;
+    close_quietly(&fd);
+    const bool is_ordinary =
+        S_ISDIR(s->st_mode) || S_ISLNK(s->st_mode) ||
+        (S_ISREG(s->st_mode) && (size_t)s->st_size <= SIDE_SIZE_MAX);
+    ret->is_foreign = error == EXDEV || (error == 0 && !is_ordinary);
+    return side_is_missing(error) ? 0 : error;
+}
+
+/* The kernel refuses a read lease exactly while the file has a writer. The
+ * caller ignores SIGIO. */
+static bool has_writer(int fd)
+{
+    if (fcntl(fd, F_SETLEASE, F_RDLCK) != 0) {
+        return errno == EAGAIN;
+    }
+    (void)fcntl(fd, F_SETLEASE, F_UNLCK);
+    return false;
+}
+
+static int read_link(const struct side *s, struct place at, struct entry *ret)
+{
+    char target[PATH_MAX];
+    const ssize_t size =
+        readlinkat(at.directory, at.name, target, sizeof target);
+    if (size < 0) {
+        return errno == EINVAL || errno == ENOENT ? EAGAIN : errno;
+    }
+    ret->kind = ENTRY_LINK;
+    return blobs_put(
+        s->blobs, (struct bytes){(const uint8_t *)target, (size_t)size}, ret);
+}
+
+/* With an ACL, the mode shows the mask in place of the group's rights. */
+static int read_access(const struct side *s, struct reading *r)
+{
+    scoped_arena arena = {0};
+    struct file_labels labels = {0};
+    const bool is_directory = S_ISDIR(r->stat.st_mode);
+    const int error =
+        s->is_source ? 0 : file_labels_read(r->fd, &arena, &labels);
+    r->entry.kind = is_directory ? ENTRY_DIRECTORY : ENTRY_FILE;
+    r->entry.mode = r->stat.st_mode & ((is_directory ? 07707 : 0707) |
+                                       file_acl_group(labels.acl));
+    r->entry.uid = r->stat.st_uid;
+    r->entry.gid = r->stat.st_gid;
+    return error;
+}
+
+static int read_file(const struct side *s, struct reading *r)
+{
+    scoped_buf contents = {0};
+    struct stat after;
+    r->is_open = !s->is_source && has_writer(r->fd);
+    const int error = file_read_rest(r->fd, &contents, SIDE_SIZE_MAX);
+    if (!s->is_source && fstat(r->fd, &after) == 0) {
+        r->is_open |=
+            has_writer(r->fd) ||
+            memcmp(&after.st_ctim, &r->stat.st_ctim, sizeof after.st_ctim) != 0;
+    }
+    return error != 0 ? error
+                      : blobs_put(s->blobs, buf_bytes(&contents), &r->entry);
+}
+
+int side_read(const struct side *s, struct place at, bool is_root,
+              struct reading *ret)
+{
+    const mode_t type = ret->stat.st_mode & S_IFMT;
+    if (type == 0 || ret->is_foreign) {
+        return 0;
+    }
+    if (type == S_IFLNK) {
+        return read_link(s, at, &ret->entry);
+    }
+    ret->fd = side_open(at.directory, at.name, READING, is_root);
+    if (ret->fd < 0 || fstat(ret->fd, &ret->stat) != 0) {
+        return side_is_missing(errno) ? EAGAIN : errno;
+    }
+    if ((ret->stat.st_mode & S_IFMT) != type) {
+        return EAGAIN;
+    }
+    const int error = read_access(s, ret);
+    return error == 0 && type == S_IFREG ? read_file(s, ret) : error;
+}
+
+/* --- creating --- */
+
+int side_choose_access(const struct entry *e, int replaced, int directory,
+                       struct arena *arena, struct file_access *ret)
+{
+    const mode_t type = e->kind == ENTRY_DIRECTORY ? S_IFDIR : S_IFREG;
+    struct file_access old = {0};
+    int error = 0;
+    if (replaced >= 0) {
+        error = file_access_read(replaced, arena, &old);
+    } else if (directory >= 0) {
+        int fd = side_open(directory, ".", O_RDONLY, false);
+        error = fd >= 0 ? file_labels_read(fd, arena, &old.labels) : errno;
+        old.labels = file_labels_inherit(old.labels, type);
+        close_quietly(&fd);
+    }
+    /* The ACL's other entries keep what its mask has allowed them. */
+    const mode_t mask = old.labels.acl.size > 0 ? old.mode & S_IRWXG : 0;
+    *ret = (struct file_access){.mode = e->mode | mask,
+                                .uid = e->uid,
+                                .gid = e->gid,
+                                .labels = old.labels};
+    ret->labels.acl = file_acl_with_group(arena, old.labels.acl, e->mode);
+    return error;
+}
+
+int side_give_access(int fd, const struct file_access *access)
+{
+    return fchown(fd, access->uid, access->gid) != 0
+               ? errno
+               : file_labels_give(fd, &access->labels, access->mode);
+}
+
+/* A file's own directory is not the share's, and may lack the mark. */
+struct file_access side_source_access(const struct side *s, const char *key,
+                                      const struct entry *e)
+{
+    uint32_t ids[] = {[ACCOUNT_USER] = e->uid, [ACCOUNT_GROUP] = e->gid};
+    struct accounts accounts;
+    if (s->stores_names && key[1] == '\0' && e->kind == ENTRY_FILE &&
+        accounts_read(&accounts) == 0) {
+        for (enum account_kind kind = 0; kind < ACCOUNT_KINDS; kind++) {
+            const struct account *a =
+                accounts_find_local(&accounts, kind, ids[kind]);
+            ids[kind] = a != NULL ? a->name_id : ids[kind];
+        }
+        accounts_fini(&accounts);
+    }
+    return (struct file_access){
+        .mode = e->mode, .uid = ids[ACCOUNT_USER], .gid = ids[ACCOUNT_GROUP]};
+}
+
+/* Each change of an attribute costs a mount a revision. */
+static int give_source_access(int fd, const struct file_access *access)
+{
+    struct stat now;
+    const bool is_given =
+        fstat(fd, &now) == 0 &&
+        ((now.st_uid == access->uid && now.st_gid == access->gid) ||
+         fchown(fd, access->uid, access->gid) == 0) &&
+        ((now.st_mode & 07777) == access->mode ||
+         fchmod(fd, access->mode) == 0);
+    return is_given ? 0 : errno;
+}
+
+/* The last fingerprint is that of the file itself, so that a later edit of the
+ * file voids the list. */
+static void note_earlier(int fd, const struct versions *earlier)
+{
+    scoped_buf value = {0};
+    for (size_t i = 0; i < earlier->count; i++) {
+        write_u64(&value, earlier->all[i]);
+    }
+    (void)fsetxattr(fd, KV_TRIAL_EARLIER, value.data, value.size, 0);
+}
+
+/* Returns an open descriptor, or -1. Only root can reach the new name. */
+static int create_empty(struct place at, const struct entry *e)
+{
+    if (e->kind == ENTRY_FILE) {
+        return openat(at.directory, at.name,
+                      O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, e->mode);
+    }
+    return mkdirat(at.directory, at.name, e->mode) == 0
+               ? side_open(at.directory, at.name, READING | O_DIRECTORY, false)
+               : -1;
+}
+
+int side_create(const struct side *s, struct place at, const struct entry *e,
+                const struct file_access *access,
+                const struct versions *earlier, const struct timespec *time)
+{
+    scoped_buf contents = {0};
+    int error = entry_has_contents(e) ? blobs_get(s->blobs, e, &contents) : 0;
+    if (error == 0 && e->kind == ENTRY_LINK) {
+        return symlinkat(buf_text(&contents), at.directory, at.name) == 0
+                   ? 0
+                   : errno;
+    }
+    const int fd = error == 0 ? create_empty(at, e) : -1;
+    if (fd < 0) {
+        return error != 0 ? error : errno;
+    }
+    error = s->is_source ? give_source_access(fd, access)
+                         : side_give_access(fd, access);
+    error = error == 0 ? file_write_all(fd, buf_bytes(&contents)) : error;
+    if (error == 0 && earlier != NULL && earlier->count > 1) {
+        note_earlier(fd, earlier);
+    }
+    if (error == 0 && time != NULL) {
+        (void)futimens(fd, (const struct timespec[]){*time, *time});
+    }
+    if (error == 0 && !s->is_source && fsync(fd) != 0) {
+        error = errno;
+    }
+    return close(fd) != 0 && error == 0 ? errno : error;
+}

@@ -1,0 +1,74 @@
+/* Reads and creates files on one side of a share: this machine's disk, or the
+ * mount. A daemon may write in these directories, so no function follows a link
+ * or enters a mount below a root. Those that return an int return 0 or an
+ * errno, unless they say otherwise. */
+#ifndef CMD_SHARE_FILES_SIDE_H
+#define CMD_SHARE_FILES_SIDE_H
+
+#include <sys/stat.h>
+
+#include "cmd/share/files/blobs.h"
+#include "lib/base/file_access.h"
+
+#define SIDE_DEPTH_MAX 100
+/* The largest value that a cluster can be set to accept. */
+#define SIDE_SIZE_MAX ((size_t)256 << 20)
+
+struct side {
+    struct ledger *ledger;
+    struct blobs *blobs; /* may be NULL for reading */
+    bool is_source;
+    /* The next fields apply to a source. */
+    bool is_plain;       /* stock etcd stores no modes, owners or links */
+    bool stores_names;   /* a root that is a file gets its owners by name */
+    const char *machine; /* this one's name */
+};
+
+/* The directory that holds a path, and the path's name in it. */
+struct place {
+    int directory; /* O_PATH, or -1 with errno set */
+    const char *name;
+};
+void place_close(struct place *p);
+#define scoped_place __attribute__((cleanup(place_close))) struct place
+
+const char *side_root(const struct side *s, size_t root);
+/* The name points into `key` or the ledger. */
+struct place side_place(const struct side *s, const char *key);
+/* Like openat(2), for a name in a directory. It fails with EXDEV for a mount
+ * point, unless that is the root. */
+int side_open(int directory, const char *name, int flags, bool is_root);
+/* Whether that errno means that the path, or a directory above it, is gone. */
+bool side_is_missing(int error);
+
+struct reading {
+    struct entry entry;
+    struct stat stat;
+    bool is_foreign; /* a mount point, a special file, or too large */
+    bool is_open;    /* for writing; only known for a local file */
+    int fd;          /* of a file or directory, or -1 */
+};
+void reading_close(struct reading *r);
+#define scoped_reading __attribute__((cleanup(reading_close))) struct reading
+
+/* Fills in ret->stat and ret->is_foreign. st_mode is 0 for a missing path. */
+int side_look(struct place at, bool is_root, struct reading *ret);
+/* Then reads the path. EAGAIN: it has been replaced meanwhile. */
+int side_read(const struct side *s, struct place at, bool is_root,
+              struct reading *ret);
+
+/* Reads the labels that this version of a path must get. `replaced` is the open
+ * file that it replaces, or -1; it then inherits from `directory`. */
+int side_choose_access(const struct entry *e, int replaced, int directory,
+                       struct arena *arena, struct file_access *ret);
+int side_give_access(int fd, const struct file_access *access);
+/* Creates a version of the path `key` under another name. `earlier` and `time`
+ * may be NULL. */
+int side_create(const struct side *s, struct place at, const struct entry *e,
+                const struct file_access *access,
+                const struct versions *earlier, const struct timespec *time);
+/* Returns the owners and mode with which the source stores that version. */
+struct file_access side_source_access(const struct side *s, const char *key,
+                                      const struct entry *e);
+
+#endif

@@ -1,0 +1,44 @@
+/* Reads a share's local files into its ledger, and learns from inotify when to
+ * do that again. */
+#ifndef CMD_SHARE_LOCAL_LOCAL_SCAN_H
+#define CMD_SHARE_LOCAL_LOCAL_SCAN_H
+
+#include "cmd/share/files/side.h"
+#include "lib/base/fault.h"
+
+/* With only `side` set and `events` -1, it scans without watching. */
+struct local_scan {
+    struct side side;
+    int events;                /* the inotify descriptor */
+    struct last_reload reload; /* the caller keeps it current */
+    bool has_trial;
+    bool tells_writers; /* for own_writes.h */
+
+    /* The watches of directories in which only some names matter. */
+    struct outer_watch {
+        int number;
+        const char *name;
+    } outer[SHARE_ROOTS_MAX + 4];
+    size_t outer_count;
+    /* When the first event since the last scan came, and when the next scan is
+     * due; 0 if none is. */
+    int64_t first_event_ns, due_ns;
+    struct echoes echoes; /* of all suspect files */
+    uint64_t scans;
+    uint64_t
+        period; /* of authors.h, in which the last whole scan began, or 0 */
+};
+
+/* It reads only the files whose times have changed. */
+enum status local_scan(struct local_scan *s, struct fault *reterr) MUST_USE;
+/* Makes the next scan read every file. */
+void local_scan_distrust(struct local_scan *s);
+
+/* Makes a change of that name in the directory count as an event too. The
+ * caller keeps the name. */
+void local_scan_watch_name(struct local_scan *s, const char *directory,
+                           const char *name);
+/* Takes the events that have arrived, and sets `due_ns`. */
+void local_scan_take_events(struct local_scan *s);
+
+#endif

@@ -1,0 +1,237 @@
+#include "cmd/share/rules/ledger.h"
+
+#include <fnmatch.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+
+#include "cmd/common/editor_files.h"
+#include "lib/base/must.h"
+#include "lib/base/text.h"
+#include "lib/pki/records.h"
+
+bool versions_have(const struct versions *v, uint64_t fingerprint)
+{
+    bool has = false;
+    for (size_t i = 0; i < v->count; i++) {
+        has |= v->all[i] == fingerprint;
+    }
+    return has;
+}
+
+void versions_add(struct versions *v, uint64_t fingerprint)
+{
+    if (versions_have(v, fingerprint)) {
+        return;
+    }
+    if (v->count == VERSIONS_MAX) {
+        memmove(v->all, v->all + 1, --v->count * sizeof *v->all);
+    }
+    v->all[v->count++] = fingerprint;
+}
+
+/* --- names --- */
+
+bool key_is_valid(const struct ledger *l, const char *key)
+{
+    if (key[0] < 'A' || key_root(key) >= l->roots_count) {
+        return false;
+    }
+    for (key++; *key == '/';) {
+        const size_t size = strcspn(++key, "/");
+        if (size <= 2 && strspn(key, ".") >= size) {
+            return false;
+        }
+        key += size;
+    }
+    return *key == '\0';
+}
+
+bool name_is_scratch(const char *name)
+{
+    /* vim tests whether it can create a file with the name 4913. The mount
+     * gives the last few names a special meaning. */
+    static const char *const patterns[] = {
+        ".git",     ".keelfs",   "4913", ".ansible_tmp*", "*.dpkg-*", "*.ucf-*",
+        "*.rpmnew", "*.rpmsave", "%",    "%[=+]*",        "%value",   "%new",
+        "%2E",      "%2E%2E",    "%root"};
+    bool is_scratch = editor_files_match(name);
+    for (size_t i = 0; i < count_of(patterns) && !is_scratch; i++) {
+        is_scratch = fnmatch(patterns[i], name, 0) == 0;
+    }
+    return is_scratch;
+}
+
+bool ledger_ignores(const struct ledger *l, const char *key)
+{
+    const char *slash = strrchr(key, '/');
+    scoped_buf path = {0};
+    bool is_ignored = false;
+    if (slash == NULL) {
+        return false;
+    }
+    registry_each (pattern, &l->ignore) {
+        if (pattern[0] == '/' && path.size == 0) {
+            ledger_put_path(l, key, false, &path);
+        }
+        is_ignored |= pattern[0] == '/'
+                          ? fnmatch(pattern, buf_text(&path), 0) == 0
+                          : fnmatch(pattern, slash + 1, 0) == 0 ||
+                                fnmatch(pattern, key_rest(key), 0) == 0;
+    }
+    return is_ignored;
+}
+
+void ledger_put_path(const struct ledger *l, const char *key, bool is_source,
+                     struct buf *to)
+{
+    const struct share_root *root = &l->roots[key_root(key)];
+    buf_printf(to, "%s%s", is_source ? root->source : root->local, key + 1);
+}
+
+/* --- the records --- */
+
+void ledger_fini(struct ledger *l)
+{
+    for (struct omap_node *n; (n = omap_first(&l->paths)) != NULL;) {
+        omap_remove(&l->paths, n);
+        free(n);
+    }
+    buf_fini(&l->ignore);
+}
+
+static struct share_path *get(struct ledger *l, struct bytes key)
+{
+    struct omap_node *node = omap_find(&l->paths, key);
+    if (node != NULL) {
+        return container_of(node, struct share_path, node);
+    }
+    struct share_path *p = xcalloc(1, sizeof *p + key.size + 1);
+    memcpy(p->key, key.data, key.size);
+    p->node.key = bytes_of(p->key);
+    (void)omap_insert(&l->paths, &p->node);
+    return p;
+}
+
+struct share_path *ledger_get(struct ledger *l, const char *key)
+{
+    must(key_is_valid(l, key));
+    return get(l, bytes_of(key));
+}
+
+struct share_path *ledger_root(struct ledger *l, size_t root)
+{
+    return ledger_get(l, (const char[]){(char)('A' + root), '\0'});
+}
+
+struct share_path *ledger_parent(struct ledger *l, const struct share_path *p)
+{
+    const char *slash = strrchr(p->key, '/');
+    return slash != NULL ? get(l, (struct bytes){p->node.key.data,
+                                                 (size_t)(slash - p->key)})
+                         : NULL;
+}
+
+struct share_path *ledger_next_below(const struct ledger *l, const char *key,
+                                     const struct share_path *p)
+{
+    scoped_buf prefix = {0};
+    buf_printf(&prefix, "%s/", key);
+    struct omap_node *node = p != NULL
+                                 ? omap_next(&p->node)
+                                 : omap_from(&l->paths, buf_bytes(&prefix));
+    return node != NULL && bytes_starts_with(node->key, buf_bytes(&prefix))
+               ? container_of(node, struct share_path, node)
+               : NULL;
+}
+
+void ledger_agree(struct ledger *l, struct share_path *p, const struct entry *e)
+{
+    l->serial += !entry_equal(&p->base, e);
+    p->base = *e;
+    p->package = PACKAGE_NONE;
+    p->seen.count = 0;
+    p->keeps_copy = false;
+}
+
+void ledger_note_newest(struct ledger *l)
+{
+    int64_t newest_ns = 0;
+    ledger_each(p, l)
+    {
+        if (p->local.kind != ENTRY_NONE && p->changed_ns > newest_ns) {
+            newest_ns = p->changed_ns;
+        }
+    }
+    l->newest_ns = newest_ns != 0 ? newest_ns : l->newest_ns;
+}
+
+void ledger_prune(struct ledger *l)
+{
+    for (struct omap_node *next = omap_first(&l->paths); next != NULL;) {
+        struct share_path *p = container_of(next, struct share_path, node);
+        next = omap_next(next);
+        const uint32_t kinds =
+            p->base.kind | p->loaded.kind | p->shared.kind | p->local.kind;
+        if (kinds == ENTRY_NONE && !p->is_foreign &&
+            !pair_differs(&p->own.known)) {
+            omap_remove(&l->paths, &p->node);
+            free(p);
+        }
+    }
+}
+
+/* --- summaries --- */
+
+/* An editor's own files change the times of a directory, and a daemon those of
+ * a file that it rewrites. */
+uint64_t ledger_stamp(const struct ledger *l)
+{
+    scoped_buf all = {0};
+    ledger_each(p, l)
+    {
+        const bool is_written = p->is_open || p->hold >= HOLD_LONG;
+        if (p->local.kind != ENTRY_NONE && p->state != PATH_OWN &&
+            !is_written) {
+            write_sized(&all, p->node.key);
+            entry_write(&all, &p->local);
+            const bool has_time =
+                entry_has_contents(&p->local) && !pair_differs(&p->own.last);
+            write_svarint(&all, has_time ? p->changed_ns : 0);
+        }
+    }
+    return hash_of(buf_bytes(&all));
+}
+
+/* Links and directories do not show their revisions. Machines of different
+ * releases compare the result, so its formula is fixed. */
+struct share_version ledger_version(const struct ledger *l)
+{
+    struct share_version version = {0};
+    struct sha256 names, roots;
+    sha256_init(&names);
+    sha256_init(&roots);
+    ledger_each(p, l)
+    {
+        const char *name = key_root(p->key) == 0 ? key_rest(p->key) : p->key;
+        const uint32_t mode = S_IFDIR | p->shared.mode;
+        if (p->shared.kind == ENTRY_NONE) {
+            continue;
+        }
+        sha256_add(&names,
+                   (struct bytes){(const uint8_t *)name, strlen(name) + 1});
+        if (p->shared.kind == ENTRY_LINK) {
+            sha256_add(&names, (struct bytes){p->shared.hash, SHA256_SIZE});
+        } else if (p->shared.kind == ENTRY_DIRECTORY) {
+            const uint8_t bytes[] = {(uint8_t)(mode >> 8), (uint8_t)mode};
+            sha256_add(&names, (struct bytes){bytes, sizeof bytes});
+        } else if (p->revision > version.revision) {
+            version.revision = p->revision;
+        }
+    }
+    for (size_t i = 1; i < l->roots_count; i++) {
+        sha256_add(&roots, bytes_of(strrchr(l->roots[i].source, '/')));
+    }
+    version.names = hash_finish(&names);
+    version.scope = hash_finish(&roots);
+    return version;
+}

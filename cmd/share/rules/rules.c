@@ -1,0 +1,725 @@
+#include "cmd/share/rules/rules.h"
+
+#include <fnmatch.h>
+
+#include "cmd/share/rules/own_writes.h"
+#include "cmd/share/rules/path_rules.h"
+#include "lib/base/must.h"
+#include "lib/base/text.h"
+
+#define DEAD_NS   (4 * BEAT_NS)    /* a silent claim is taken over */
+#define SETTLE_NS SECOND_NS        /* a change on the mount has steps */
+#define YIELD_NS  (6 * SECOND_NS)  /* to the machine of a bad verdict */
+#define ALONE_NS  (12 * SECOND_NS) /* if nobody gives a verdict */
+#define PATIENCE_NS                                                            \
+    (60 * SECOND_NS) /* for a pause in edits, or in restarts                   \
+                      */
+#define STAGGER 20   /* times the jitter, for a restart without a turn */
+#define POLL_NS (2 * SECOND_NS) /* for what raises no event */
+
+/* One call of rules_decide(). */
+struct deliberation {
+    struct ledger *ledger;
+    struct memory *memory;
+    const struct facts *facts;
+    uint64_t stamp;
+    bool has_incoming; /* including merges */
+    bool has_unloaded; /* the service has not had some local version */
+    bool has_arrived;  /* the cluster has such a version too */
+    bool has_outdated; /* the cluster has a later one */
+    struct decision made;
+};
+
+uint64_t version_hash(struct share_version v)
+{
+    scoped_buf all = {0};
+    write_u64(&all, v.names);
+    write_svarint(&all, v.revision);
+    return hash_of(buf_bytes(&all));
+}
+
+/* Returns whether that time has come, and otherwise asks for a decision then.
+ */
+static bool has_come(struct deliberation *d, int64_t time_ns)
+{
+    const bool has = d->facts->now_ns >= time_ns;
+    if (!has && (d->made.retry_ns == 0 || time_ns < d->made.retry_ns)) {
+        d->made.retry_ns = time_ns;
+    }
+    return has;
+}
+
+static void poll_later(struct deliberation *d)
+{
+    (void)has_come(d, d->facts->now_ns + POLL_NS);
+}
+
+static void track_since(int64_t *since_ns, bool holds, int64_t now_ns)
+{
+    if (!holds || *since_ns == 0) {
+        *since_ns = holds ? now_ns : 0;
+    }
+}
+
+/* --- packages --- */
+
+/* If an edit preceded the package's change, the result stays an edit. */
+void rules_note_package(struct ledger *l, const char *key,
+                        const struct entry *old, const struct entry *now,
+                        enum package_change how)
+{
+    struct share_path *p = ledger_get(l, key);
+    must(how != PACKAGE_NONE);
+    if (entry_equal(old,
+                    p->package != PACKAGE_NONE ? &p->packaged : &p->base)) {
+        p->package = how > p->package ? how : p->package;
+        p->packaged = *now;
+        l->serial++; /* an earlier ledger would take the change for an edit */
+    }
+}
+
+void rules_note_packaging(struct ledger *l, bool is_service_missing)
+{
+    l->own_failure = l->shared_failure = (struct failure){0};
+    if (is_service_missing && l->has_had_service) {
+        l->joined = 0;
+        l->serial++;
+    }
+}
+
+/* --- losing track --- */
+
+static bool has_local_changes(const struct ledger *l)
+{
+    bool has = false;
+    ledger_each(p, l)
+    {
+        const bool has_changed = p->package != PACKAGE_NONE
+                                     ? !entry_equal(&p->local, &p->packaged)
+                                     : path_has_edit(p);
+        has |= has_changed && (l->joined >> key_root(p->key) & 1) != 0;
+    }
+    return has;
+}
+
+static bool are_sides_equal(const struct ledger *l)
+{
+    bool are_equal = true;
+    ledger_each(p, l)
+    {
+        const bool is_only_packaged = p->package != PACKAGE_NONE &&
+                                      entry_equal(&p->local, &p->packaged) &&
+                                      entry_equal(&p->base, &p->shared);
+        are_equal &= p->state == PATH_OWN || is_only_packaged ||
+                     entry_equal(&p->local, &p->shared);
+    }
+    return are_equal;
+}
+
+/* No edit can turn a change time back, but the next one hides that. */
+void rules_note_scan(struct ledger *l, struct memory *m)
+{
+    const int64_t recorded_ns = l->newest_ns;
+    paths_observe(l);
+    ledger_note_newest(l);
+    if (!m->has_scanned && l->newest_ns < recorded_ns && has_local_changes(l)) {
+        l->lost = LOST_OLD_FILES;
+    }
+    m->has_scanned = true;
+}
+
+/* Nor can an edit turn a serial number back. */
+static void notice_old_side(struct ledger *l, struct memory *m,
+                            const struct facts *f)
+{
+    if (!m->has_looked && f->serial > l->serial && l->lost == LOST_NOT &&
+        has_local_changes(l)) {
+        l->lost = LOST_OLD_LEDGER;
+    }
+    const bool has_source = ledger_root(l, 0)->shared.kind != ENTRY_NONE;
+    if (l->joined != 0 && has_source &&
+        (f->cluster != l->cluster || f->verdict.serial < l->verdict_serial)) {
+        l->lost = LOST_OLD_CLUSTER;
+    }
+    if (has_source) {
+        l->cluster = f->cluster;
+        l->verdict_serial = f->verdict.serial;
+    }
+    if (are_sides_equal(l)) {
+        l->lost = LOST_NOT;
+    }
+    l->serial = f->serial > l->serial ? f->serial : l->serial;
+    m->has_looked = true;
+}
+
+/* A root that is gone, or has lost all of several files at once, is more likely
+ * an accident than an edit. Only a command can share an empty one. */
+static enum lost_cause find_missing_root(struct deliberation *d, size_t i)
+{
+    struct ledger *l = d->ledger;
+    const struct share_path *root = ledger_root(l, i);
+    size_t base = 0, local = 0, shared = 0;
+    for (struct share_path *p = NULL;
+         (p = ledger_next_below(l, root->key, p)) != NULL;) {
+        base += entry_has_contents(&p->base);
+        local += entry_has_contents(&p->local);
+        shared += entry_has_contents(&p->shared) && p->state != PATH_OWN;
+    }
+    const bool may_be_empty =
+        base < 2 || d->memory->forced != ORDER_NONE || local + shared == 0;
+    const bool has_other_kind =
+        root->base.kind != ENTRY_NONE && root->local.kind != root->shared.kind;
+    if (root->shared.kind == ENTRY_NONE || (shared == 0 && !may_be_empty) ||
+        (has_other_kind && root->shared.kind != root->base.kind)) {
+        return LOST_SHARED_ROOT;
+    }
+    const bool is_gone = has_other_kind || (local == 0 && !may_be_empty);
+    return is_gone || root->is_foreign ? LOST_LOCAL_ROOT : LOST_NOT;
+}
+
+/* A missing source may return from a machine that had older files. */
+static void keep_copies(struct ledger *l)
+{
+    ledger_each(p, l)
+    {
+        p->keeps_copy |=
+            entry_has_contents(&p->local) && p->shared.kind == ENTRY_NONE;
+    }
+}
+
+static enum lost_cause find_loss(struct deliberation *d)
+{
+    enum lost_cause lost = LOST_NOT;
+    for (size_t i = 0; i < d->ledger->roots_count && lost == LOST_NOT; i++) {
+        lost = find_missing_root(d, i);
+        d->made.lost_root = i;
+    }
+    if (lost == LOST_SHARED_ROOT) {
+        keep_copies(d->ledger);
+    }
+    return lost != LOST_NOT ? lost : d->ledger->lost;
+}
+
+/* --- joining, and commands --- */
+
+/* With this base, the other side counts as the only change, and wins. */
+static void give_up(struct ledger *l, struct share_path *p,
+                    const struct entry *loser)
+{
+    if (p->state != PATH_OWN) {
+        if (p->own.is_entangled) {
+            own_writes_forget(p);
+        }
+        p->own.is_unclear = false;
+        ledger_agree(l, p, loser);
+        p->keeps_copy =
+            entry_has_contents(loser) && !entry_equal(&p->local, &p->shared);
+    }
+}
+
+static void join(struct ledger *l, size_t root)
+{
+    ledger_each(p, l)
+    {
+        if (key_root(p->key) == root && p->state != PATH_OWN) {
+            own_writes_forget(p);
+            give_up(l, p, &p->local);
+            p->loaded = p->local;
+            l->needs_restart |= !entry_equal(&p->local, &p->shared);
+        }
+    }
+    l->joined |= UINT32_C(1) << root;
+}
+
+static void join_new_roots(struct ledger *l)
+{
+    if (l->joined == 0) {
+        l->lost = LOST_NOT;
+    }
+    for (size_t i = 0; i < l->roots_count; i++) {
+        if ((l->joined >> i & 1) == 0 &&
+            ledger_root(l, i)->shared.kind != ENTRY_NONE) {
+            join(l, i);
+        }
+    }
+}
+
+void rules_join(struct ledger *l, struct memory *m, const struct facts *f)
+{
+    rules_note_scan(l, m);
+    notice_old_side(l, m, f);
+    join_new_roots(l);
+}
+
+static bool has_all_roots(struct ledger *l, bool is_local)
+{
+    bool has = true;
+    for (size_t i = 0; i < l->roots_count; i++) {
+        const struct share_path *root = ledger_root(l, i);
+        has &= (is_local ? root->local : root->shared).kind != ENTRY_NONE;
+    }
+    return has;
+}
+
+static void let_local_side_win(struct deliberation *d)
+{
+    struct ledger *l = d->ledger;
+    const bool is_lost = find_loss(d) != LOST_NOT;
+    const bool refuses_incoming = d->made.judged == FILES_BAD ||
+                                  outcome_is_bad(l->shared_failure.outcome);
+    paths_classify(l, d->facts);
+    ledger_each(p, l)
+    {
+        const bool is_incoming =
+            p->state == PATH_INCOMING || p->state == PATH_MERGED;
+        const bool wins = is_lost || p->state == PATH_CONFLICT ||
+                          p->package == PACKAGE_EDITED ||
+                          (is_incoming && refuses_incoming);
+        if (wins && p->package != PACKAGE_PRISTINE) {
+            give_up(l, p, &p->shared);
+        }
+    }
+}
+
+static void take_order(struct deliberation *d)
+{
+    struct ledger *l = d->ledger;
+    const enum share_order order = d->memory->order;
+    d->memory->order = ORDER_NONE;
+    if (order == ORDER_NONE || !has_all_roots(l, order == ORDER_PUBLISH)) {
+        return;
+    }
+    if (order == ORDER_PUBLISH) {
+        let_local_side_win(d);
+    } else {
+        ledger_each(p, l)
+        {
+            if (!own_writes_plan(p, d->facts, &p->shared)) {
+                own_writes_forget(p);
+            }
+            give_up(l, p, &p->local);
+        }
+    }
+    l->lost = LOST_NOT;
+    /* Otherwise nothing would be loaded, and the failure only forgotten. */
+    l->needs_reload |=
+        outcome_is_bad(l->shared_failure.outcome) && are_sides_equal(l);
+    l->own_failure = l->shared_failure = (struct failure){0};
+    l->known_bad = 0;
+    d->memory->forced = order;
+    d->memory->publish_ns = 0;
+}
+
+/* --- the verdict --- */
+
+/* Any write but the mirror's would end a standby. */
+static bool may_be_standby(const struct deliberation *d)
+{
+    const struct verdict *v = &d->facts->verdict;
+    bool may = (v->serial == 0 || v->cluster != d->facts->cluster) &&
+               d->memory->forced != ORDER_PUBLISH;
+    ledger_each(p, d->ledger)
+    {
+        may &= p->shared.kind != ENTRY_FILE || p->may_be_mirrored;
+    }
+    return may;
+}
+
+static enum shared_files judge(const struct deliberation *d)
+{
+    const struct verdict *v = &d->facts->verdict;
+    const struct share_version files = d->made.version;
+    if (v->cluster != d->facts->cluster) { /* a standby has other revisions */
+        const bool has_failed = d->made.may_be_standby &&
+                                outcome_is_bad(v->outcome) &&
+                                v->version.names == files.names;
+        return has_failed ? FILES_BAD : FILES_UNTRIED;
+    }
+    if (v->outcome == OUTCOME_NONE || !verdict_covers(v, files)) {
+        return FILES_UNTRIED;
+    }
+    return v->outcome == OUTCOME_GOOD ? FILES_GOOD : FILES_BAD;
+}
+
+static void hear(struct hearing *h, const struct verdict *v, int64_t now_ns)
+{
+    if (h->at_ns == 0 || v->serial != h->serial || v->beats != h->beats) {
+        *h = (struct hearing){now_ns, v->serial, v->beats};
+    }
+}
+
+static void hear_verdict(struct deliberation *d)
+{
+    struct memory *m = d->memory;
+    d->made.version = ledger_version(d->ledger);
+    d->made.may_be_standby = may_be_standby(d);
+    d->made.judged = judge(d);
+    hear(&m->verdict, &d->facts->verdict, d->facts->now_ns);
+    hear(&m->turn, &d->facts->turn, d->facts->now_ns);
+    if (m->version_ns == 0 || version_hash(d->made.version) != m->version) {
+        m->version_ns = d->facts->now_ns;
+        m->version = version_hash(d->made.version);
+    }
+}
+
+static bool is_held(struct deliberation *d, const struct verdict *v,
+                    const struct hearing *h)
+{
+    return v->holder[0] != '\0' && strcmp(v->holder, d->facts->machine) != 0 &&
+           !has_come(d, h->at_ns + DEAD_NS);
+}
+
+static bool is_claimed_elsewhere(struct deliberation *d)
+{
+    return is_held(d, &d->facts->verdict, &d->memory->verdict);
+}
+
+static bool has_last_verdict(const struct facts *f)
+{
+    return f->verdict.cluster == f->cluster &&
+           strcmp(f->verdict.machine, f->machine) == 0;
+}
+
+static bool may_claim(const struct deliberation *d)
+{
+    return d->facts->right == CLAIM_ALLOWED && !d->made.may_be_standby;
+}
+
+/* Whether this machine may load the shared files now. The machine of a bad
+ * verdict goes first, so that a failed correction stops no second one. */
+static bool may_follow(struct deliberation *d)
+{
+    const struct facts *f = d->facts;
+    const struct memory *m = d->memory;
+    const bool can_judge =
+        may_claim(d) && f->service == SERVICE_RUNNING && !d->made.has_edits;
+    if (outcome_is_bad(d->ledger->shared_failure.outcome)) {
+        return false;
+    }
+    if (d->made.judged == FILES_GOOD || m->forced == ORDER_RESET) {
+        return true;
+    }
+    if (d->made.judged == FILES_BAD) {
+        return can_judge && has_last_verdict(f);
+    }
+    if (f->right == CLAIM_UNSUPPORTED) {
+        return true;
+    }
+    if (is_claimed_elsewhere(d)) {
+        return false;
+    }
+    if (can_judge) {
+        const bool yields =
+            outcome_is_bad(f->verdict.outcome) && !has_last_verdict(f);
+        return has_come(d, m->version_ns + f->jitter_ns +
+                               (yields ? YIELD_NS : SETTLE_NS));
+    }
+    /* A machine that joins without a running service has nothing to lose. */
+    const bool is_new = d->ledger->needs_restart &&
+                        f->service != SERVICE_RUNNING &&
+                        !outcome_is_bad(f->verdict.outcome);
+    return is_new || has_come(d, m->version_ns + ALONE_NS);
+}
+
+/* --- failures --- */
+
+void rules_note_failure(struct ledger *l, struct share_path *p)
+{
+    p->failed = path_has_edit(p) ? path_failure_print(l, p) : 0;
+}
+
+static void expire_failures(struct deliberation *d)
+{
+    struct ledger *l = d->ledger;
+    struct failure *own = &l->own_failure, *shared = &l->shared_failure;
+    const uint64_t run = d->facts->run;
+    const bool has_new_run = run != 0 && run != own->run;
+    const bool has_returned = run != 0 && shared->run == 0;
+    if (own->stamp != d->stamp || has_new_run || !d->made.has_edits) {
+        *own = (struct failure){0};
+    }
+    if (shared->stamp != d->stamp || shared->version != d->memory->version ||
+        has_returned) {
+        *shared = (struct failure){0};
+    }
+    if (l->known_bad != d->stamp || !d->made.has_edits) {
+        l->known_bad = 0;
+    }
+    ledger_each(p, l)
+    {
+        p->failed = d->made.has_edits ? p->failed : 0;
+    }
+}
+
+/* A playbook makes the same typo everywhere, and only one machine may try it.
+ * If all of another machine's failed edits are here, that outlasts its record.
+ */
+static bool has_failed_elsewhere(struct deliberation *d)
+{
+    struct ledger *l = d->ledger;
+    bool has = l->known_bad != 0;
+    for (size_t i = 0; i < d->facts->others_count; i++) {
+        const struct versions *failed = &d->facts->others[i].failed;
+        size_t found = 0;
+        ledger_each(p, l)
+        {
+            found += failed->count > 0 && path_has_edit(p) &&
+                     versions_have(failed, path_failure_print(l, p));
+        }
+        has |= found > 0;
+        l->known_bad =
+            found > 0 && found == failed->count ? d->stamp : l->known_bad;
+    }
+    return has;
+}
+
+/* A stopped service would pass any trial. */
+static bool has_failed_here(const struct deliberation *d)
+{
+    bool is_same = true;
+    ledger_each(p, d->ledger)
+    {
+        is_same &= p->failed ==
+                   (path_has_edit(p) ? path_failure_print(d->ledger, p) : 0);
+    }
+    return is_same && d->facts->service >= SERVICE_OFF;
+}
+
+static bool is_known_bad(struct deliberation *d)
+{
+    if (!d->made.has_edits || d->memory->forced != ORDER_NONE) {
+        return false;
+    }
+    return d->made.record.failed.count > 0 ? has_failed_here(d)
+                                           : has_failed_elsewhere(d);
+}
+
+/* --- the plan --- */
+
+/* Returns whether a program is about to finish with a file. */
+static bool count_paths(struct deliberation *d)
+{
+    bool is_open = false, is_paused = false;
+    ledger_each(p, d->ledger)
+    {
+        const bool is_unloaded =
+            p->state != PATH_BUSY && !entry_equal(&p->local, &p->loaded);
+        d->made.counts[p->state]++;
+        d->made.has_edits |= path_has_edit(p);
+        d->has_incoming |= p->state == PATH_INCOMING || p->state == PATH_MERGED;
+        d->has_unloaded |= is_unloaded;
+        d->has_arrived |= is_unloaded && p->state == PATH_EQUAL;
+        d->has_outdated |= is_unloaded && p->state == PATH_INCOMING;
+        is_open |= p->state == PATH_BUSY && p->is_open;
+        is_paused |= p->state == PATH_BUSY && p->hold == HOLD_BRIEF;
+        if (p->state == PATH_BUSY && p->hold != HOLD_NONE) {
+            poll_later(d);
+        }
+    }
+    struct memory *m = d->memory;
+    d->has_unloaded |= d->made.has_edits && m->forced == ORDER_PUBLISH;
+    track_since(&m->writing_ns, is_open, d->facts->now_ns);
+    return is_paused || (is_open && !has_come(d, m->writing_ns + WRITER_NS));
+}
+
+static bool is_refused(const struct deliberation *d)
+{
+    return d->made.judged == FILES_BAD ||
+           outcome_is_bad(d->ledger->shared_failure.outcome);
+}
+
+static void choose_actions(struct deliberation *d)
+{
+    struct decision *made = &d->made;
+    const struct ledger *l = d->ledger;
+    const bool has_failed = outcome_is_bad(l->own_failure.outcome);
+    const bool follows = (d->has_incoming || d->has_arrived) && may_follow(d);
+    /* An outdated version may be a typo that another machine has corrected. */
+    const bool must_follow =
+        d->has_outdated && !(made->has_edits && is_refused(d));
+    const bool is_stale =
+        d->has_unloaded || l->needs_reload || made->record.failed.count > 0;
+    const bool may_load =
+        made->has_edits ? !has_failed : !d->has_arrived || follows;
+    if (has_failed || outcome_is_bad(l->shared_failure.outcome)) {
+        poll_later(d); /* for a start by hand */
+    }
+    if (must_follow && !follows) {
+        return;
+    }
+    const bool installs = d->has_incoming && follows;
+    made->plan.loads = installs               ? LOADS_INCOMING
+                       : is_stale && may_load ? LOADS_LOCAL
+                                              : LOADS_NOTHING;
+    made->plan.publishes = made->has_edits && (!has_failed || installs) &&
+                           (made->counts[PATH_EDITED] > 0 || installs) &&
+                           !made->may_be_standby &&
+                           has_come(d, d->memory->publish_ns);
+}
+
+/* Files with a good verdict still go to one machine at a time, until one has
+ * confirmed it: they may suit only the machine where they were written. */
+static void choose_trial(struct deliberation *d)
+{
+    const struct decision *made = &d->made;
+    struct round_plan *plan = &d->made.plan;
+    const struct facts *f = d->facts;
+    const struct memory *m = d->memory;
+    const bool takes_shared = plan->loads == LOADS_INCOMING || d->has_arrived;
+    const bool is_first = (made->has_edits && d->has_unloaded) ||
+                          made->counts[PATH_MERGED] > 0 ||
+                          (takes_shared && made->judged != FILES_GOOD);
+    const bool is_second = takes_shared && !f->verdict.is_confirmed;
+    const bool is_trial = plan->publishes || (f->service == SERVICE_RUNNING &&
+                                              (is_first || is_second));
+    const bool edits_never_pause =
+        m->editing_ns != 0 && f->now_ns - m->editing_ns >= PATIENCE_NS;
+    plan->claims = is_trial && may_claim(d) ? CLAIMS_TRIAL : CLAIMS_NOTHING;
+    plan->watches = edits_never_pause ? WATCHES_NOT
+                    : is_first        ? WATCHES_FULLY
+                                      : WATCHES_BRIEFLY;
+}
+
+/* --- restarts --- */
+
+/* A daemon gets the variables in such a file only when it starts. */
+static bool changes_environment(const struct deliberation *d)
+{
+    bool does = d->memory->has_tried_environment;
+    ledger_each(p, d->ledger)
+    {
+        const bool is_incoming =
+            p->state == PATH_INCOMING || p->state == PATH_MERGED;
+        const bool is_unloaded =
+            p->state != PATH_BUSY && !entry_equal(&p->local, &p->loaded);
+        if (is_unloaded ||
+            (is_incoming && d->made.plan.loads == LOADS_INCOMING)) {
+            scoped_buf path = {0};
+            ledger_put_path(d->ledger, p->key, false, &path);
+            does |= fnmatch("/etc/@(default|sysconfig)/*", buf_text(&path),
+                            FNM_EXTMATCH) == 0;
+        }
+    }
+    return does;
+}
+
+/* A machine that must not write cannot take a turn. It lets those go first that
+ * can, and then waits for a random time. */
+static bool awaits_quiet(struct deliberation *d)
+{
+    const struct memory *m = d->memory;
+    const int64_t stagger_ns = SETTLE_NS + STAGGER * d->facts->jitter_ns;
+    const bool is_quiet = !is_held(d, &d->facts->turn, &m->turn) &&
+                          has_come(d, m->turn.at_ns + stagger_ns) &&
+                          has_come(d, m->queued_ns + stagger_ns);
+    return !is_quiet && !has_come(d, m->queued_ns + PATIENCE_NS + stagger_ns);
+}
+
+static void choose_restart(struct deliberation *d)
+{
+    struct round_plan *plan = &d->made.plan;
+    if (changes_environment(d)) {
+        plan->restarts = RESTARTS_FOR_ENVIRONMENT;
+    } else if (plan->loads == LOADS_INCOMING && d->ledger->needs_restart) {
+        plan->restarts = RESTARTS_AFTER_JOIN;
+    }
+}
+
+/* The service may have a quorum of its own, so running daemons are restarted in
+ * turn. A trial's claim serves as a turn. */
+static bool awaits_turn(struct deliberation *d)
+{
+    struct round_plan *plan = &d->made.plan;
+    const struct facts *f = d->facts;
+    if (plan->claims == CLAIMS_TRIAL) {
+        return is_claimed_elsewhere(d);
+    }
+    const bool interrupts = plan->loads != LOADS_NOTHING &&
+                            f->service == SERVICE_RUNNING &&
+                            (plan->restarts != RESTARTS_NOT || f->restarts);
+    if (!interrupts || f->right == CLAIM_UNSUPPORTED) {
+        return false;
+    }
+    track_since(&d->memory->queued_ns, true, f->now_ns);
+    if (!may_claim(d)) {
+        return awaits_quiet(d);
+    }
+    plan->claims = CLAIMS_TURN;
+    return is_held(d, &f->turn, &d->memory->turn);
+}
+
+/* --- deciding --- */
+
+static enum share_state plan_round(struct deliberation *d)
+{
+    struct decision *made = &d->made;
+    const bool is_writing = count_paths(d);
+    d->stamp = ledger_stamp(d->ledger);
+    if (!is_writing) {
+        expire_failures(d);
+    }
+    paths_record(d->ledger, &made->record);
+    if (is_writing) {
+        return SHARE_WRITING;
+    }
+    d->ledger->needs_restart &= d->has_incoming;
+    made->is_known_bad = is_known_bad(d);
+    if (made->is_known_bad) {
+        if (made->record.failed.count > 0) {
+            poll_later(d); /* for a start by hand */
+        }
+        return SHARE_BLOCKED;
+    }
+    choose_actions(d);
+    if (made->plan.loads != LOADS_NOTHING || made->plan.publishes) {
+        choose_trial(d);
+        choose_restart(d);
+        return awaits_turn(d) ? SHARE_WAITING : SHARE_DUE;
+    }
+    const bool awaits_load =
+        d->has_arrived && !outcome_is_bad(d->ledger->own_failure.outcome);
+    if ((d->has_incoming || awaits_load) && !is_refused(d)) {
+        return SHARE_WAITING;
+    }
+    const bool differs = d->has_incoming || d->has_arrived || made->has_edits ||
+                         made->counts[PATH_CONFLICT] > 0 ||
+                         made->counts[PATH_BUSY] > 0;
+    return differs ? SHARE_BLOCKED : SHARE_IDLE;
+}
+
+static enum share_state deliberate(struct deliberation *d)
+{
+    struct ledger *l = d->ledger;
+    if (d->facts->service == SERVICE_MISSING && l->has_had_service) {
+        d->memory->order = ORDER_NONE;
+        return SHARE_UNINSTALLED;
+    }
+    l->has_had_service = d->facts->service != SERVICE_MISSING;
+    rules_join(l, d->memory, d->facts);
+    hear_verdict(d);
+    take_order(d);
+    d->made.may_be_standby = may_be_standby(d);
+    d->made.lost = find_loss(d);
+    if (d->made.lost != LOST_NOT) {
+        return SHARE_LOST;
+    }
+    paths_classify(l, d->facts);
+    return plan_round(d);
+}
+
+struct decision rules_decide(struct ledger *l, struct memory *m,
+                             const struct facts *f)
+{
+    struct deliberation d = {.ledger = l, .memory = m, .facts = f};
+    must(l->roots_count > 0 && f->now_ns > 0);
+    memcpy(d.made.record.machine, f->machine, sizeof f->machine);
+    d.made.state = deliberate(&d);
+    const bool is_pending = d.made.state == SHARE_DUE ||
+                            d.made.state == SHARE_WAITING ||
+                            d.made.state == SHARE_WRITING;
+    m->forced = is_pending ? m->forced : ORDER_NONE;
+    m->editing_ns = is_pending ? m->editing_ns : 0;
+    m->queued_ns = d.made.state == SHARE_WAITING ? m->queued_ns : 0;
+    must(d.made.state != SHARE_WAITING || d.made.retry_ns != 0);
+    return d.made;
+}

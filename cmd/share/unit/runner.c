@@ -1,0 +1,530 @@
+#include "cmd/share/unit/runner.h"
+
+#include <errno.h>
+#include <poll.h>
+#include <stdio.h>
+#include <sys/eventfd.h>
+#include <sys/random.h>
+#include <unistd.h>
+
+#include "cmd/common/job.h"
+#include "cmd/ctl/message.h"
+#include "cmd/local/local_machine.h"
+#include "cmd/share/cluster/publisher.h"
+#include "cmd/share/cluster/summary.h"
+#include "cmd/share/files/stage.h"
+#include "cmd/share/local/authors.h"
+#include "cmd/share/local/local_sync.h"
+#include "cmd/share/local/roots.h"
+#include "cmd/share/rules/own_writes.h"
+#include "cmd/share/service/check.h"
+#include "cmd/share/state.h"
+#include "cmd/share/unit/warnings.h"
+#include "lib/base/clock.h"
+#include "lib/base/file.h"
+#include "lib/base/text.h"
+
+#define JITTER_NS  (500 * MS_NS)
+#define REFUSED_NS (30 * SECOND_NS) /* until the board is tried again */
+
+static struct runner *runner_of(struct share_world *w)
+{
+    return container_of(w, struct runner, world);
+}
+
+/* Keeps the first failure of the round. */
+static bool succeeds(struct runner *r, enum status st, const struct fault *why)
+{
+    if (st != ST_OK && r->failure == ST_OK) {
+        r->failure = st;
+        r->why = *why;
+    }
+    return st == ST_OK;
+}
+
+void runner_publish(struct runner *r)
+{
+    /* If /run is full, the reload fails too, and reports that. */
+    (void)!file_write(r->run_dir, SHARE_DETAILS, 0600, buf_bytes(&r->details),
+                      NULL);
+    (void)!file_write(r->run_dir, SHARE_STATE, 0644, buf_bytes(&r->state),
+                      NULL);
+}
+
+/* --- the board --- */
+
+static bool is_refusal(int error)
+{
+    return error == EROFS || error == EACCES || error == EPERM ||
+           error == ENOSPC || error == EDQUOT || error == E2BIG ||
+           error == EOPNOTSUPP;
+}
+
+static void choose_right(struct runner *r)
+{
+    struct facts *f = &r->world.facts;
+    if (r->refused_ns != 0 && job_now_ns() - r->refused_ns >= REFUSED_NS) {
+        r->refused_ns = 0;
+    }
+    f->right = r->refused_ns != 0 ? CLAIM_DENIED : CLAIM_ALLOWED;
+    if (!r->settings.has_trial || r->source.board.is_unsupported) {
+        f->right = CLAIM_UNSUPPORTED;
+    }
+}
+
+/* EEXIST and ENODATA mean that another machine has come first. */
+static void note_write(struct runner *r, int error)
+{
+    struct fault why;
+    r->is_source_due = true;
+    r->source.has_read_board = false;
+    if (is_refusal(error)) {
+        r->refused_ns = job_now_ns();
+        choose_right(r);
+    } else if (error != 0 && error != EEXIST && error != ENODATA &&
+               error != ENOENT) {
+        (void)succeeds(r,
+                       fault_sys(&why, error, "cannot record a trial in %s",
+                                 r->source.board.directory),
+                       &why);
+    }
+}
+
+static enum claim_result claim(struct share_world *w, const struct verdict *v)
+{
+    struct runner *r = runner_of(w);
+    const int error = board_claim(&r->source.board, v);
+    note_write(r, error);
+    if (error != 0) {
+        return is_refusal(error) ? CLAIM_REFUSED : CLAIM_LOST;
+    }
+    r->claim = *v;
+    r->beat_ns = job_now_ns() + BEAT_NS;
+    return CLAIM_WON;
+}
+
+/* After a failure, the claim falls silent, so that an outage delays a trial
+ * only once. */
+static void beat(struct runner *r)
+{
+    if (r->beat_ns != 0 && job_now_ns() >= r->beat_ns) {
+        r->claim.beats++;
+        r->beat_ns = board_replace(&r->source.board, &r->claim) == 0
+                         ? job_now_ns() + BEAT_NS
+                         : 0;
+    }
+}
+
+static void release(struct share_world *w, const struct verdict *v)
+{
+    struct runner *r = runner_of(w);
+    struct verdict last = *v;
+    const bool is_last =
+        v->lane == r->claim.lane && v->serial == r->claim.serial;
+    last.beats = (is_last ? r->claim.beats : v->beats) + 1;
+    r->beat_ns = 0;
+    if (r->refused_ns == 0) {
+        note_write(r, board_replace(&r->source.board, &last));
+    }
+}
+
+static void tell(struct share_world *w, const struct machine_record *record)
+{
+    struct runner *r = runner_of(w);
+    struct board *b = &r->source.board;
+    scoped_buf files = {0}, paths = {0};
+    if (r->refused_ns != 0 || b->is_unsupported) {
+        return;
+    }
+    summary_put_files(&files, w, &r->source);
+    const int error = board_tell(b, record, r->settings.name, buf_text(&files));
+    /* Only once, because machines may disagree. Nothing depends on it. */
+    if (error == 0 && record != NULL && !r->has_described) {
+        summary_put_paths(&paths, r->settings.name, &r->source);
+        r->has_described = board_describe(b, buf_text(&paths)) != ENOENT;
+    }
+    if (error != 0 && error != ENOENT) {
+        note_write(r, error);
+    }
+}
+
+/* --- waiting --- */
+
+bool runner_wait(struct runner *r, int64_t until_ns, bool wants_source)
+{
+    struct pollfd events[] = {
+        {.fd = r->local.events, .events = POLLIN},
+        {.fd = wants_source ? r->source_events : -1, .events = POLLIN}};
+    for (bool is_first = true;; is_first = false) {
+        beat(r);
+        const int64_t now_ns = job_now_ns(), due_ns = r->local.due_ns;
+        const bool is_due = due_ns != 0 && now_ns >= due_ns;
+        if (now_ns >= until_ns || (is_due && !is_first)) {
+            return is_due;
+        }
+        int64_t end_ns =
+            due_ns > now_ns && due_ns < until_ns ? due_ns : until_ns;
+        end_ns = r->beat_ns != 0 && r->beat_ns < end_ns ? r->beat_ns : end_ns;
+        end_ns = is_due && wants_source ? now_ns : end_ns;
+        const int64_t ms = (end_ns - now_ns + MS_NS - 1) / MS_NS;
+        (void)poll(events, count_of(events), ms > INT_MAX ? -1 : (int)ms);
+        if (events[0].revents != 0) {
+            local_scan_take_events(&r->local);
+        }
+        /* A local save in several steps is not to be seen half done. */
+        if (events[1].revents != 0 && r->local.due_ns == 0) {
+            return true;
+        }
+        events[1].fd = events[1].revents != 0 ? -1 : events[1].fd;
+    }
+}
+
+static bool pause_until(void *runner, int64_t until_ns)
+{
+    return runner_wait(runner, until_ns, false);
+}
+
+static void pause_briefly(void *runner)
+{
+    (void)runner_wait(runner, job_now_ns() + 10 * MS_NS, false);
+}
+
+static void beat_meanwhile(void *runner)
+{
+    beat(runner);
+}
+
+/* --- reading --- */
+
+/* Stock etcd stores no modes or owners, so each machine keeps its own. */
+static void keep_local_access(struct ledger *l)
+{
+    ledger_each(p, l)
+    {
+        struct entry *all[] = {&p->base, &p->loaded, &p->shared};
+        const struct entry own =
+            p->local.kind != ENTRY_NONE ? p->local : p->base;
+        for (size_t i = 0; i < count_of(all); i++) {
+            if (all[i]->kind == own.kind) {
+                all[i]->mode = own.mode;
+                all[i]->uid = own.uid;
+                all[i]->gid = own.gid;
+            }
+        }
+    }
+}
+
+static bool read_local(struct share_world *w)
+{
+    struct runner *r = runner_of(w);
+    struct fault why;
+    const enum status st = local_scan(&r->local, &why);
+    if (st == ST_OK) {
+        own_writes_hide(&w->ledger, &w->facts);
+    }
+    if (r->source.side.is_plain) {
+        keep_local_access(&w->ledger);
+    }
+    w->facts.now_ns = job_now_ns();
+    return succeeds(r, st, &why);
+}
+
+static bool sync_local(struct share_world *w)
+{
+    struct runner *r = runner_of(w);
+    struct fault why;
+    return succeeds(r, local_sync(&r->local.side, &why), &why);
+}
+
+static bool read_shared(struct share_world *w)
+{
+    struct runner *r = runner_of(w);
+    const struct board *b = &r->source.board;
+    struct fault why;
+    eventfd_t count;
+    if (r->records.blobs.has_lost_one) {
+        r->records.blobs.has_lost_one = false;
+        local_scan_distrust(&r->local);
+        w->ledger.revision = 0;
+    }
+    r->is_source_due |= r->source_events < 0 || w->ledger.revision == 0 ||
+                        eventfd_read(r->source_events, &count) == 0 ||
+                        source_has_new_accounts(&r->source);
+    if (r->is_source_due) {
+        r->is_source_due = !succeeds(r, source_refresh(&r->source, &why), &why);
+    }
+    r->source.side.is_plain = r->local.side.is_plain = b->is_unsupported;
+    if (b->is_unsupported) {
+        keep_local_access(&w->ledger);
+    }
+    w->facts.cluster = b->cluster;
+    w->facts.verdict = b->verdict;
+    w->facts.turn = b->turn;
+    w->facts.others = b->others;
+    w->facts.others_count = b->others_count;
+    choose_right(r);
+    return !r->is_source_due;
+}
+
+void runner_name_daemons(struct runner *r)
+{
+    scoped_arena arena = {0};
+    scoped_buf names = {0};
+    struct units daemons;
+    if (r->local.tells_writers &&
+        daemons_read(&arena, r->settings.units, &daemons)) {
+        names_split(r->settings.units, &names);
+        for (size_t i = 0; i < daemons.count; i++) {
+            daemons_add(&names, &daemons.all[i]);
+        }
+        authors_set_daemons(&names);
+    }
+}
+
+static bool read_service(struct share_world *w)
+{
+    struct runner *r = runner_of(w);
+    struct fault why;
+    runner_name_daemons(r);
+    if (r->has_old_files) {
+        w->facts.service = SERVICE_OFF;
+        return true;
+    }
+    return reload_survey(&r->reload, &w->facts) ||
+           succeeds(r,
+                    fault_set(&why, ST_IO, "cannot ask systemd about %s",
+                              r->settings.units),
+                    &why);
+}
+
+static bool save(struct share_world *w)
+{
+    struct runner *r = runner_of(w);
+    struct fault why;
+    return succeeds(r, records_save(&r->records, &w->ledger, &why), &why);
+}
+
+enum status runner_read(struct runner *r, struct fault *reterr)
+{
+    r->failure = ST_OK;
+    return read_shared(&r->world) && read_local(&r->world) &&
+                   sync_local(&r->world)
+               ? ST_OK
+               : fault_set(reterr, r->failure, "%s", r->why.text);
+}
+
+/* --- changing files --- */
+
+/* Returns the directory for copies of replaced files, and publishes it. */
+static const char *choose_copies(struct runner *r)
+{
+    char date[32] = "";
+    struct tm parts;
+    for (time_t now = clock_unix_s(); r->copies[0] == '\0'; now++) {
+        (void)strftime(date, sizeof date, RECORDS_COPIES "/%Y%m%d-%H%M%S",
+                       localtime_r(&now, &parts));
+        if (!file_exists(r->records.directory, date)) {
+            (void)path_join(r->records.directory, date, r->copies);
+            break;
+        }
+    }
+    fields_set(&r->details, "copies", r->copies);
+    return r->copies;
+}
+
+static bool keep_copies(struct runner *r, const struct side *s,
+                        const struct steps *steps)
+{
+    struct fault why;
+    bool has_one = false;
+    for (size_t i = 0; i < steps->count; i++) {
+        has_one |= steps->all[i].keeps_copy;
+    }
+    if (has_one) {
+        ctl_note("saving the files that are replaced in %s", choose_copies(r));
+    }
+    return succeeds(r, stage_keep_copies(s, steps, r->copies, &why), &why);
+}
+
+static bool install(struct share_world *w, struct steps *steps)
+{
+    struct runner *r = runner_of(w);
+    struct fault why;
+    if (!keep_copies(r, &r->local.side, steps) ||
+        !succeeds(r, journal_install(&r->records, &r->local.side, steps, &why),
+                  &why)) {
+        return false;
+    }
+    findings_log_steps(&w->ledger, "installed", steps);
+    return true;
+}
+
+static bool commit(struct share_world *w)
+{
+    struct runner *r = runner_of(w);
+    struct fault why;
+    return succeeds(r, journal_commit(&r->records, &why), &why);
+}
+
+static bool take_back(struct share_world *w)
+{
+    struct runner *r = runner_of(w);
+    struct fault why;
+    return succeeds(r, journal_take_back(&r->records, &why), &why);
+}
+
+static bool publish(struct share_world *w, struct steps *steps)
+{
+    struct runner *r = runner_of(w);
+    r->is_source_due = true;
+    if (!keep_copies(r, &r->source.side, steps)) {
+        return false;
+    }
+    if (publisher_run(&r->source.side, steps, pause_briefly, r,
+                      &r->unpublished) != ST_OK) {
+        return false;
+    }
+    r->unpublished.text[0] = '\0';
+    findings_log_steps(&w->ledger, "published", steps);
+    return true;
+}
+
+/* --- the service --- */
+
+static void announce_trial(struct runner *r, bool restarts)
+{
+    fields_set(&r->state, "change", CHANGE_WAITING);
+    fields_set(&r->state, "restart", restarts ? "yes" : "");
+    runner_publish(r);
+}
+
+static bool check(struct share_world *w)
+{
+    struct runner *r = runner_of(w);
+    announce_trial(r, r->settings.restarts);
+    return check_passes(&r->settings, pause_briefly, r);
+}
+
+static bool has_changed(void *runner)
+{
+    struct runner *r = runner;
+    bool has = !read_local(&r->world);
+    ledger_each(p, &r->world.ledger)
+    {
+        has |= p->state != PATH_OWN && p->state != PATH_BUSY &&
+               p->hold < HOLD_LONG && !entry_equal(&p->local, &p->tried);
+    }
+    return has;
+}
+
+static enum outcome load(struct share_world *w, struct load_request request)
+{
+    struct runner *r = runner_of(w);
+    if (r->has_old_files) {
+        return OUTCOME_NONE;
+    }
+    request.restarts |= reload_restarts(&r->reload);
+    request.grace_ns = r->settings.has_trial ? request.grace_ns : 0;
+    announce_trial(r, request.restarts);
+    enum outcome outcome = reload_run(&r->reload, request);
+    if (outcome == OUTCOME_STOPPED && !request.restarts &&
+        reload_restarts(&r->reload)) {
+        ctl_note("its reload ends the service, so it is restarted instead");
+        request.restarts = true;
+        announce_trial(r, true);
+        outcome = reload_run(&r->reload, request);
+    }
+    if (outcome_is_bad(outcome)) {
+        ctl_warn("after a change of %s, %s", w->ledger.roots[0].local,
+                 outcome_text(outcome));
+    }
+    return outcome;
+}
+
+/* --- its life --- */
+
+void runner_init(struct runner *r, const struct share_settings *settings)
+{
+    scoped_arena arena = {0};
+    struct facts *f = &r->world.facts;
+    uint32_t random = 0;
+    *r = (struct runner){.world = {.read_local = read_local,
+                                   .read_shared = read_shared,
+                                   .read_service = read_service,
+                                   .sync_local = sync_local,
+                                   .save = save,
+                                   .install = install,
+                                   .commit = commit,
+                                   .take_back = take_back,
+                                   .check = check,
+                                   .load = load,
+                                   .claim = claim,
+                                   .release = release,
+                                   .tell = tell,
+                                   .publish = publish},
+                         .settings = *settings,
+                         .source_events = -1,
+                         .is_source_due = true};
+    records_init(&r->records, settings->name);
+    (void)share_run_dir(share_machine_root(), settings->name, r->run_dir);
+    const struct side side = {.ledger = &r->world.ledger,
+                              .blobs = &r->records.blobs};
+    r->local = (struct local_scan){
+        .side = side, .events = -1, .has_trial = settings->has_trial};
+    r->source =
+        (struct source){.side = side, .on_path = beat_meanwhile, .arg = r};
+    r->source.side.is_source = true;
+    r->source.side.stores_names = strcmp(settings->owners, "numbers") != 0;
+    r->source.side.machine = f->machine;
+    r->reload = (struct reload){.settings = &r->settings,
+                                .state = &r->state,
+                                .last = &r->local.reload,
+                                .pause = pause_until,
+                                .has_changed = has_changed,
+                                .arg = r};
+    (void)!getrandom(&random, sizeof random, GRND_NONBLOCK);
+    f->jitter_ns = random % JITTER_NS;
+    f->keeps_own_writes = settings->keeps_own_writes;
+    f->merge = blobs_merge;
+    f->arg = &r->records.blobs;
+}
+
+static void clear_ledger(struct runner *r)
+{
+    ledger_fini(&r->world.ledger);
+    r->world.ledger = (struct ledger){0};
+    arena_clear(&r->arena);
+}
+
+enum status runner_open(struct runner *r, struct fault *reterr)
+{
+    struct ledger *l = &r->world.ledger;
+    clear_ledger(r);
+    names_split(r->settings.ignore, &l->ignore);
+    enum status st = roots_find_local(&r->settings, &r->arena, l, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
+    if (!source_is_reachable(r->settings.mount)) {
+        return fault_set(reterr, ST_NO_LEADER, "the mount at %s does not work",
+                         r->settings.mount);
+    }
+    verdict_name(machine_own_name(&r->arena), r->world.facts.machine);
+    r->world.facts.serial = records_serial(&r->records);
+    st = roots_find_sources(&r->settings, !records_exist(&r->records),
+                            &r->arena, l, reterr);
+    st = st == ST_OK ? records_load(&r->records, &r->arena, l, reterr) : st;
+    st = st == ST_OK ? source_open(&r->source, reterr) : st;
+    return st == ST_OK ? records_create(&r->records, reterr) : st;
+}
+
+void runner_fini(struct runner *r)
+{
+    source_close(&r->source);
+    ledger_fini(&r->world.ledger);
+    arena_fini(&r->reload.arena);
+    buf_fini(&r->reload.watched);
+    buf_fini(&r->state);
+    buf_fini(&r->details);
+    arena_fini(&r->arena);
+}

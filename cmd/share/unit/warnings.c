@@ -1,0 +1,468 @@
+#include "cmd/share/unit/warnings.h"
+
+#include <glob.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "cmd/common/job.h"
+#include "cmd/ctl/message.h"
+#include "cmd/share/files/stage.h"
+#include "cmd/share/state.h"
+#include "lib/base/mount_table.h"
+#include "lib/base/quote.h"
+#include "lib/base/safe_path.h"
+#include "lib/base/text.h"
+
+#define LOGGED_MAX 20
+
+/* The parts that most texts need. */
+struct phrases {
+    struct arena arena;
+    const struct runner *runner;
+    const char *name;    /* of the share */
+    const char *command; /* "keelfs share NAME" */
+    struct buf *to;
+};
+
+__attribute__((format(printf, 2, 3))) static const char *
+say(struct phrases *p, const char *format, ...)
+{
+    char text[2048];
+    scoped_buf line = {0};
+    va_list arguments;
+    va_start(arguments, format);
+    (void)vsnprintf(text, sizeof text, format, arguments);
+    va_end(arguments);
+    quote_put(&line, bytes_of(text), QUOTE_LINE);
+    return arena_text(&p->arena, buf_bytes(&line));
+}
+
+static const char *word(struct phrases *p, const char *text)
+{
+    scoped_buf quoted = {0};
+    quote_shell_word(&quoted, text);
+    return arena_text(&p->arena, buf_bytes(&quoted));
+}
+
+static void begin(struct phrases *p, const struct runner *r, struct buf *to)
+{
+    *p = (struct phrases){.runner = r, .name = r->settings.name, .to = to};
+    p->command = say(p, "keelfs share %s", word(p, p->name));
+}
+
+static void add(struct phrases *p, const char *code, const char *problem,
+                const char *remedy)
+{
+    buf_printf(p->to, "%s\t%s\t%s\n", code, problem, remedy);
+}
+
+/* Returns "PATH" or "PATH (and 3 more)" for those that pass the test, or NULL.
+ */
+static const char *name_paths(struct phrases *p,
+                              bool (*test)(const struct share_path *),
+                              const struct share_path **ret_first)
+{
+    const struct ledger *l = &p->runner->world.ledger;
+    scoped_buf text = {0};
+    size_t count = 0;
+    ledger_each(path, l)
+    {
+        if (test(path) && count++ == 0) {
+            ledger_put_path(l, path->key, false, &text);
+            *ret_first = path;
+        }
+    }
+    if (count > 1) {
+        buf_printf(&text, " (and %zu more)", count - 1);
+    }
+    return count > 0 ? arena_text(&p->arena, buf_bytes(&text)) : NULL;
+}
+
+static const char *paths(struct phrases *p,
+                         bool (*test)(const struct share_path *))
+{
+    const struct share_path *first;
+    return name_paths(p, test, &first);
+}
+
+static const char *ignoring(struct phrases *p, const char *pattern)
+{
+    scoped_buf text = {0};
+    buf_printf(&text, "%s --ignore %s", p->command, word(p, pattern));
+    return arena_text(&p->arena, buf_bytes(&text));
+}
+
+static const char *choice(struct phrases *p)
+{
+    return say(p,
+               "to take the shared files: %s --reset; to give all machines "
+               "this one's: %s --publish",
+               p->command, p->command);
+}
+
+/* --- losing track --- */
+
+static void add_loss(struct phrases *p, const struct decision *d)
+{
+    static const char *const causes[] = {
+        [LOST_OLD_FILES] = "its files here are older than its records",
+        [LOST_OLD_LEDGER] = "its records here are older than its files",
+        [LOST_OLD_CLUSTER] =
+            "the cluster or its copy was restored or replaced"};
+    const char *path = p->runner->world.ledger.roots[d->lost_root].local;
+    const char *cause, *remedy;
+    if (d->lost == LOST_LOCAL_ROOT) {
+        cause = say(p, "%s is missing or empty here", path);
+        remedy = say(p, "to get the shared files back: %s --reset", p->command);
+    } else if (d->lost == LOST_SHARED_ROOT) {
+        cause = say(p, "%s is missing or empty in the cluster", path);
+        remedy =
+            say(p,
+                "on one machine: keelfs undo %s; or give all machines "
+                "this one's files: %s --publish",
+                word(p, p->runner->source.roots[d->lost_root].key), p->command);
+    } else {
+        cause = causes[d->lost];
+        remedy = choice(p);
+    }
+    add(p, SHARE_LOST_TRACK,
+        say(p, "the share %s changes nothing on this machine, because %s",
+            p->name, cause),
+        remedy);
+}
+
+/* --- failures --- */
+
+static bool is_incoming(const struct share_path *p)
+{
+    return p->state == PATH_INCOMING || p->state == PATH_MERGED;
+}
+
+static void add_own_failure(struct phrases *p)
+{
+    const struct share_world *w = &p->runner->world;
+    const enum outcome outcome = w->ledger.own_failure.outcome;
+    const char *edits = paths(p, path_has_edit);
+    const char *cause = w->decision.record.failed.count > 0
+                            ? "it has failed here"
+                            : "it has failed on another machine";
+    if (edits == NULL ||
+        (!outcome_is_bad(outcome) && !w->decision.is_known_bad)) {
+        return;
+    }
+    add(p, SHARE_HELD_BACK,
+        say(p,
+            "a change to the shared service %s is held back, because %s%s; the "
+            "edit of %s is only on this machine",
+            p->name, outcome_is_bad(outcome) ? "on this machine " : "",
+            outcome_is_bad(outcome) ? outcome_text(outcome) : cause, edits),
+        say(p,
+            "correct it here; for the cause: journalctl -u keelfs-share@%s; to "
+            "take it back: %s --reset; to try it again: %s --publish",
+            word(p, p->name), p->command, p->command));
+}
+
+static void add_other_failures(struct phrases *p)
+{
+    const struct facts *f = &p->runner->world.facts;
+    size_t i = 0;
+    while (i < f->others_count && f->others[i].failed.count == 0) {
+        i++;
+    }
+    if (i < f->others_count) {
+        const char *machine = f->others[i].machine;
+        add(p, SHARE_HELD_BACK,
+            say(p,
+                "a change to the shared service %s is held back, because on %s "
+                "an edit has failed; no other machine has it",
+                p->name, machine),
+            say(p,
+                "on %s, correct the file, or run: %s --reset; if %s is gone "
+                "for good, here: %s --publish",
+                machine, p->command, machine, p->command));
+    }
+}
+
+static void add_shared_failure(struct phrases *p)
+{
+    const struct share_world *w = &p->runner->world;
+    const struct verdict *v = &w->facts.verdict;
+    const enum outcome own = w->ledger.shared_failure.outcome;
+    const char *key = word(p, p->runner->source.roots[0].key);
+    const char *incoming = paths(p, is_incoming);
+    if (w->decision.judged == FILES_BAD &&
+        (incoming != NULL || w->decision.state != SHARE_IDLE)) {
+        add(p, SHARE_HELD_BACK,
+            say(p,
+                "a change to the shared service %s is held back, because on %s "
+                "%s: it is only in the cluster",
+                p->name, v->machine, outcome_text(v->outcome)),
+            say(p,
+                "correct it in %s, or on one machine: keelfs undo %s; to try "
+                "it here: %s --reset",
+                w->ledger.roots[0].source, key, p->command));
+    } else if (outcome_is_bad(own) && incoming != NULL) {
+        add(p, SHARE_HELD_BACK,
+            say(p,
+                "a change to the shared service %s is held back, because on "
+                "this machine %s: it keeps its earlier %s",
+                p->name, outcome_text(own), incoming),
+            say(p,
+                "for the cause: journalctl -u keelfs-share@%s; if this machine "
+                "lacks something, add it, and run: %s --reset; otherwise "
+                "correct the files where they work, or: keelfs undo %s",
+                word(p, p->name), p->command, key));
+    } else if (outcome_is_bad(own)) {
+        add(p, SHARE_HELD_BACK,
+            say(p,
+                "the shared service %s has the shared files, but on this "
+                "machine %s",
+                p->name, outcome_text(own)),
+            say(p,
+                "for the cause: journalctl -u keelfs-share@%s; correct the "
+                "files, or after another repair: %s --reset",
+                word(p, p->name), p->command));
+    }
+}
+
+/* --- single paths --- */
+
+static bool may_have_own_writes(const struct share_path *p)
+{
+    return p->state == PATH_CONFLICT &&
+           (p->own.is_unclear || p->own.is_entangled);
+}
+
+static bool is_in_conflict(const struct share_path *p)
+{
+    return p->state == PATH_CONFLICT && !may_have_own_writes(p);
+}
+
+static bool is_edited_by_package(const struct share_path *p)
+{
+    return p->package == PACKAGE_EDITED;
+}
+
+static bool is_open(const struct share_path *p)
+{
+    return p->state == PATH_BUSY && p->is_open;
+}
+
+static bool keeps_changing(const struct share_path *p)
+{
+    return p->state == PATH_BUSY && p->hold >= HOLD_LONG;
+}
+
+static void add_differences(struct phrases *p)
+{
+    const struct share_path *first;
+    const char *names = name_paths(p, is_in_conflict, &first);
+    if (names != NULL) {
+        add(p, SHARE_CONFLICT,
+            say(p,
+                "%s of the shared service %s was changed both here and "
+                "elsewhere, so this machine keeps its own version",
+                names, p->name),
+            say(p, "%s; if each machine needs its own, on all: %s", choice(p),
+                ignoring(p, key_rest(first->key))));
+    }
+    names = paths(p, may_have_own_writes);
+    if (names != NULL) {
+        add(p, SHARE_CONFLICT,
+            say(p,
+                "a change to %s of the shared service %s stays on this "
+                "machine, because it cannot be told from what the daemon has "
+                "written",
+                names, p->name),
+            choice(p));
+    }
+    names = name_paths(p, is_edited_by_package, &first);
+    if (names != NULL) {
+        add(p, SHARE_LOCAL_CHANGE,
+            say(p,
+                "a package has changed %s of the shared service %s, and only "
+                "this machine has that",
+                names, p->name),
+            say(p,
+                "install the same packages on all machines; or %s; if each "
+                "machine needs its own, on all: %s",
+                choice(p), ignoring(p, key_rest(first->key))));
+    }
+}
+
+static void add_busy_files(struct phrases *p)
+{
+    const struct memory *m = &p->runner->world.memory;
+    const struct share_path *first;
+    const char *names = name_paths(p, keeps_changing, &first);
+    if (names != NULL) {
+        const bool is_new = first->scanned.suspect == SUSPECT_NAME;
+        add(p, SHARE_BUSY_FILE,
+            say(p,
+                "%s %s of the shared service %s %s, so that is neither loaded "
+                "nor shared",
+                is_new ? "new files such as" : "the file", names, p->name,
+                is_new ? "keep appearing" : "keeps changing"),
+            say(p,
+                "if the service does that, on each machine: %s; otherwise "
+                "touch "
+                "the file, or for a script's frequent edits use --no-trial",
+                ignoring(p, is_new ? "PATTERN" : key_rest(first->key))));
+    }
+    names = name_paths(p, is_open, &first);
+    if (names != NULL && job_now_ns() - m->writing_ns >= WRITER_NS) {
+        add(p, SHARE_BUSY_FILE,
+            say(p,
+                "a program has %s of the shared service %s open for writing, "
+                "so that is neither shared nor replaced",
+                names, p->name),
+            say(p,
+                "end that program; if it is the service, on each machine: %s",
+                ignoring(p, key_rest(first->key))));
+    }
+}
+
+static bool is_edited(const struct share_path *p)
+{
+    return p->state == PATH_EDITED;
+}
+
+static void add_unpublished(struct phrases *p)
+{
+    const struct runner *r = p->runner;
+    const char *edits = paths(p, is_edited);
+    const bool is_standby = r->world.decision.may_be_standby;
+    if (edits == NULL || (!is_standby && r->unpublished.text[0] == '\0')) {
+        return;
+    }
+    add(p, SHARE_STALLED,
+        say(p,
+            "the edit of %s of the shared service %s is only on this machine: "
+            "%s",
+            edits, p->name,
+            is_standby ? "the cluster may be a standby" : r->unpublished.text),
+        is_standby
+            ? say(p,
+                  "make it on the primary, and run here: %s --reset; if "
+                  "this is no standby: %s --publish",
+                  p->command, p->command)
+            : say(p, "remove the cause, or take the edit back: %s --reset",
+                  p->command));
+}
+
+void findings_of_decision(struct runner *r, struct buf *to)
+{
+    const struct decision *d = &r->world.decision;
+    struct phrases p;
+    begin(&p, r, to);
+    if (d->state == SHARE_LOST) {
+        add_loss(&p, d);
+    } else if (d->state != SHARE_UNINSTALLED) {
+        const size_t size = to->size;
+        add_own_failure(&p);
+        if (to->size == size) {
+            add_other_failures(&p);
+        }
+        add_shared_failure(&p);
+        add_differences(&p);
+        add_busy_files(&p);
+        add_unpublished(&p);
+    }
+    arena_fini(&p.arena);
+}
+
+void findings_of_stall(const struct runner *r, const char *cause,
+                       const char *remedy, struct buf *to)
+{
+    struct phrases p;
+    begin(&p, r, to);
+    add(&p, SHARE_STALLED,
+        say(&p,
+            "the service %s neither gets nor shares changes on this machine: "
+            "%s",
+            p.name, cause),
+        say(&p, "%s", remedy));
+    arena_fini(&p.arena);
+}
+
+/* --- containers --- */
+
+/* A replaced file was last in a stage, and the table shows that name. */
+static bool find_stale_mount(const struct ledger *l, const char *table,
+                             struct buf *ret)
+{
+    char *line = NULL;
+    size_t capacity = 0;
+    FILE *file = fopen(table, "re");
+    struct mount_entry mount;
+    while (file != NULL && ret->size == 0 &&
+           getline(&line, &capacity, file) > 0) {
+        if (strstr(line, "keelfs-stage-") == NULL ||
+            !mount_entry_parse(line, &mount)) {
+            continue;
+        }
+        for (size_t i = 0; i < l->roots_count && ret->size == 0; i++) {
+            scoped_buf stage = {0};
+            buf_printf(&stage, "/" STAGE_PREFIX "%.100s/",
+                       safe_path_last(l->roots[i].local));
+            if (strstr(mount.root, buf_text(&stage)) != NULL) {
+                buf_puts(ret, mount.point);
+            }
+        }
+    }
+    free(line);
+    if (file != NULL) {
+        (void)fclose(file);
+    }
+    return ret->size > 0;
+}
+
+void findings_of_mounts(const struct runner *r, struct buf *to)
+{
+    scoped_buf point = {0};
+    glob_t tables = {0};
+    struct phrases p;
+    begin(&p, r, to);
+    (void)glob("/proc/[0-9]*/mountinfo", GLOB_NOSORT, NULL, &tables);
+    for (size_t i = 0; i < tables.gl_pathc && point.size == 0; i++) {
+        const char *table = tables.gl_pathv[i];
+        if (find_stale_mount(&r->world.ledger, table, &point)) {
+            add(&p, SHARE_STALE_MOUNT,
+                say(&p,
+                    "process %ld has a replaced file of the shared service %s "
+                    "mounted at %s, and still sees the earlier contents",
+                    strtol(table + strlen("/proc/"), NULL, 10), p.name,
+                    buf_text(&point)),
+                "restart its container; to follow changes, mount the file's "
+                "directory instead");
+        }
+    }
+    globfree(&tables);
+    arena_fini(&p.arena);
+}
+
+/* --- the log --- */
+
+/* A merge is a version that nobody has written, so each one is named. */
+void findings_log_steps(struct ledger *l, const char *verb,
+                        const struct steps *steps)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < steps->count; i++) {
+        const struct step *s = &steps->all[i];
+        const bool is_merged = ledger_get(l, s->key)->state == PATH_MERGED;
+        scoped_buf path = {0}, shown = {0};
+        if (s->result == STEP_DONE && (is_merged || count++ < LOGGED_MAX)) {
+            ledger_put_path(l, s->key, false, &path);
+            quote_put(&shown, buf_bytes(&path), QUOTE_LINE);
+            ctl_note("%s %s%s%s", verb,
+                     s->to.kind == ENTRY_NONE ? "the removal of " : "",
+                     is_merged ? "a merge of two edits of " : "",
+                     buf_text(&shown));
+        }
+    }
+    if (count > LOGGED_MAX) {
+        ctl_note("%s %zu more paths", verb, count - LOGGED_MAX);
+    }
+}
