@@ -26,19 +26,19 @@
 
 /* Only root may read this file, because it tells about the share's contents:
  *   findings  lines as those of owners_check(), which they include
- *   served    the ID of the last order that has been carried out
+ *   served    the ID of the last request that has been carried out
  *   differs   "yes" if some path's versions still differed then
- *   copies    the directory in which that order has saved files */
+ *   copies    the directory in which that request has saved files */
 #define SHARE_DETAILS "details"
 
-/* The share reads and removes these two files. The first has a word and an ID,
- * as in "reset 123". The second says that dpkg has run. */
-#define SHARE_ORDER    "order"
+/* The share reads and removes these two files. The first is a request: a word
+ * and an ID, as in "reset 123". The second says that dpkg has run. */
+#define SHARE_REQUEST  "order"
 #define SHARE_PACKAGED "packaged"
-#define ORDER_WORDS                                                            \
+#define REQUEST_WORDS                                                          \
     {                                                                          \
         "wait", "reset", "publish"                                             \
-    } /* by enum share_order */
+    } /* by enum share_request */
 
 /* The codes of findings. */
 #define SHARE_HELD_BACK    "share_held_back"

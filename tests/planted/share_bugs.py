@@ -15,8 +15,8 @@ SHARE_BUGS = [
      "takes_shared && !f->verdict.is_confirmed;", "!BUG && takes_shared && !f->verdict.is_confirmed;"),
     ("share-corrected-typo-loaded", "a typo is loaded while its correction is being published", RULES,
      "    if (must_follow && !follows) {", "    if (!BUG && must_follow && !follows) {"),
-    ("share-failure-told-late", "the claim ends before the others know of the failure", ROUND,
-     "        tell_failures(r);", "        if (!BUG) { tell_failures(r); }"),
+    ("share-failure-recorded-late", "the claim ends before the others know of the failure", ROUND,
+     "        record_failures(r);", "        if (!BUG) { record_failures(r); }"),
     ("share-failed-files-stay", "received files stay although they have failed", ROUND,
      "    if (!w->take_back(w)) {", "    if (!(BUG ? w->commit(w) : w->take_back(w))) {"),
     ("share-rewritten-file-stays", "a failed file stays if the daemon has rewritten it", ROUND,
@@ -26,7 +26,7 @@ SHARE_BUGS = [
      "    if (!BUG && has_changed_meanwhile(r) && r->plan->watches != WATCHES_NOT) {"),
     ("share-correction-untried", "a correction gets no trial if the typo has stood for a minute", RULES,
      "    m->editing_ns = is_pending ? m->editing_ns : 0;",
-     "    if (BUG && m->editing_ns == 0 && d.made.has_edits) { m->editing_ns = f->now_ns; }\n"
+     "    if (BUG && m->editing_ns == 0 && r.decision.has_edits) { m->editing_ns = f->now_ns; }\n"
      "    m->editing_ns = is_pending || BUG ? m->editing_ns : 0;"),
     ("share-reload-forgotten", "a crash during a trial leaves the daemon as it is", ROUND,
      "    r->ledger->needs_reload = true;", "    r->ledger->needs_reload |= !BUG;"),
@@ -35,9 +35,9 @@ SHARE_BUGS = [
     ("share-no-wake-up", "nothing wakes a machine that waits for a held file", RULES,
      "p->state == PATH_BUSY && p->hold != HOLD_NONE", "!BUG && p->state == PATH_BUSY && p->hold != HOLD_NONE"),
     ("share-dead-claim-stands", "the claim of a machine that is cut off is never taken over", RULES,
-     "h->at_ns + DEAD_NS", "(BUG ? d->facts->now_ns : h->at_ns) + DEAD_NS"),
+     "h->at_ns + DEAD_NS", "(BUG ? r->facts->now_ns : h->at_ns) + DEAD_NS"),
     ("share-standby-written", "a machine claims a trial on a standby", RULES,
-     "CLAIM_ALLOWED && !d->made.may_be_standby;", "CLAIM_ALLOWED && (BUG || !d->made.may_be_standby);"),
+     "CLAIM_ALLOWED && !r->decision.may_be_standby;", "CLAIM_ALLOWED && (BUG || !r->decision.may_be_standby);"),
     # --- paths ---
     ("share-conflict-overwritten", "the shared file wins a conflict", PATH_RULES,
      "return merge(p, f) && own_writes_plan(", "return BUG && !merge(p, f) ? PATH_INCOMING : merge(p, f) && own_writes_plan("),

@@ -196,7 +196,7 @@ enum status seeding_run(struct source *s, size_t root, enum share_owners owners,
                          r->source, why.text);
     }
     if (root == 0) {
-        board_begin(&s->board);
+        trial_attrs_begin(&s->attrs);
     }
     return ST_OK;
 }

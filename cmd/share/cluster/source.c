@@ -99,15 +99,15 @@ enum status source_open(struct source *s, struct fault *reterr)
     }
     if (st == ST_OK) {
         const char *file = safe_path_last(side_root(&s->side, 0));
-        board_init(&s->board, s->roots[0].directory,
-                   s->roots[0].is_file ? file : NULL, s->side.machine);
+        trial_attrs_init(&s->attrs, s->roots[0].directory,
+                         s->roots[0].is_file ? file : NULL, s->side.machine);
     }
     return st;
 }
 
 void source_close(struct source *s)
 {
-    board_fini(&s->board);
+    trial_attrs_fini(&s->attrs);
     arena_fini(&s->arena);
 }
 
@@ -150,7 +150,7 @@ static bool is_by_plain_keelfs(int fd)
 
 static int read_attributes(const struct source *s, int fd, struct share_path *p)
 {
-    const struct verdict *v = &s->board.verdict;
+    const struct verdict *v = &s->attrs.verdict;
     char revision[24] = "";
     if (p->revision == REVISION_UNKNOWN) {
         if (fgetxattr(fd, "user.keelfs.mod_revision", revision,
@@ -160,7 +160,7 @@ static int read_attributes(const struct source *s, int fd, struct share_path *p)
         }
         p->revision = strtoll(revision, NULL, 10);
     }
-    p->may_be_mirrored = (v->serial == 0 || v->cluster != s->board.cluster) &&
+    p->may_be_mirrored = (v->serial == 0 || v->cluster != s->attrs.cluster) &&
                          is_by_plain_keelfs(fd);
     if (s->side.ledger->joined != 0 && !entry_equal(&p->shared, &p->base)) {
         read_earlier(fd, p);
@@ -220,8 +220,8 @@ static int read_path(struct source *s, struct share_path *p, int64_t revision,
     return r.entry.kind == ENTRY_FILE ? read_attributes(s, r.fd, p) : 0;
 }
 
-/* Counts the changes in s->changes. The root's revision is mostly the board's.
- */
+/* Counts the changes in s->changes. The root's revision is mostly due to the
+ * trial attributes. */
 static int read_listed(struct source *s, const struct source_list *list,
                        struct buf *reterr_key)
 {
@@ -282,21 +282,21 @@ bool source_has_new_accounts(const struct source *s)
 }
 
 /* A restored cluster can have other contents at the same revisions. */
-static int read_board(struct source *s, int64_t revision)
+static int read_attrs(struct source *s, int64_t revision)
 {
     struct ledger *l = s->side.ledger;
-    s->board.verdict.serial = s->board.verdict.serial != 0
-                                  ? s->board.verdict.serial
+    s->attrs.verdict.serial = s->attrs.verdict.serial != 0
+                                  ? s->attrs.verdict.serial
                                   : l->verdict_serial;
-    const int error = board_read(&s->board);
+    const int error = trial_attrs_read(&s->attrs);
     if (error == 0 && l->joined != 0 &&
-        (s->board.cluster != l->cluster ||
-         s->board.verdict.serial < l->verdict_serial)) {
+        (s->attrs.cluster != l->cluster ||
+         s->attrs.verdict.serial < l->verdict_serial)) {
         l->revision = 0;
     }
     s->changes++;
-    s->has_read_board = error == 0;
-    s->board_revision = revision;
+    s->has_read_attrs = error == 0;
+    s->attrs_revision = revision;
     return error;
 }
 
@@ -319,10 +319,10 @@ static int read_once(struct source *s, bool *ret_has_changed,
 {
     struct source_list list = {0};
     int error = source_list_all(s, &list);
-    const bool is_board_due = !s->has_read_board || list.board_revision == 0 ||
-                              list.board_revision != s->board_revision;
-    if (error == 0 && is_board_due) {
-        error = read_board(s, list.board_revision);
+    const bool are_attrs_due = !s->has_read_attrs || list.attrs_revision == 0 ||
+                               list.attrs_revision != s->attrs_revision;
+    if (error == 0 && are_attrs_due) {
+        error = read_attrs(s, list.attrs_revision);
     }
     const uint64_t changes = s->changes;
     if (error == 0) {
@@ -330,10 +330,10 @@ static int read_once(struct source *s, bool *ret_has_changed,
         error = read_listed(s, &list, reterr_key);
     }
     /* A verdict that is newer than the list may be about other files. */
-    const struct verdict *v = &s->board.verdict;
+    const struct verdict *v = &s->attrs.verdict;
     *ret_has_changed =
-        s->changes != changes || (is_board_due && list.board_revision != 0 &&
-                                  v->cluster == s->board.cluster &&
+        s->changes != changes || (are_attrs_due && list.attrs_revision != 0 &&
+                                  v->cluster == s->attrs.cluster &&
                                   v->version.revision > list.newest_revision);
     arena_fini(&list.arena);
     return error;
@@ -343,14 +343,14 @@ static int read_once(struct source *s, bool *ret_has_changed,
 enum status source_refresh(struct source *s, struct fault *reterr)
 {
     scoped_buf key = {0}, path = {0};
-    const uint64_t cluster = s->board.cluster;
+    const uint64_t cluster = s->attrs.cluster;
     uint64_t stale_since = 0;
     bool has_changed = true;
     int error = 0;
-    if (!read_number(s, "user.keelfs.cluster_id", 16, &s->board.cluster)) {
+    if (!read_number(s, "user.keelfs.cluster_id", 16, &s->attrs.cluster)) {
         return unreachable_mount(s, reterr);
     }
-    s->has_read_board &= s->board.cluster == cluster;
+    s->has_read_attrs &= s->attrs.cluster == cluster;
     for (int i = 0; i < PASSES_MAX && error == 0 && has_changed; i++) {
         error = read_once(s, &has_changed, &key);
     }
@@ -360,7 +360,7 @@ enum status source_refresh(struct source *s, struct fault *reterr)
          (errno == ENODATA && file_exists(s->mount, ".keelfs"))) &&
         stale_since == 0;
     if (!is_current || (error != 0 && !source_is_reachable(s->mount))) {
-        s->has_read_board = false;
+        s->has_read_attrs = false;
         return unreachable_mount(s, reterr);
     }
     ledger_put_path(s->side.ledger, key.size > 0 ? buf_text(&key) : "A", true,

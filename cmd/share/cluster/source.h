@@ -18,10 +18,10 @@ struct source {
         bool is_file, is_first_of_directory;
     } roots[SHARE_ROOTS_MAX];
     struct arena arena;
-    struct board board;
-    bool has_read_board;
-    int64_t board_revision; /* at that time */
-    uint64_t changes;       /* counts those of the paths and the board */
+    struct trial_attrs attrs;
+    bool has_read_attrs;
+    int64_t attrs_revision; /* at that time */
+    uint64_t changes; /* counts those of the paths and the trial attributes */
     /* If set, is called after each path. */
     void (*on_path)(void *arg);
     void *arg;
@@ -32,7 +32,7 @@ bool source_is_reachable(const char *mount);
 /* `s->side` must be set. ST_NO_LEADER: the mount does not work now. */
 enum status source_open(struct source *s, struct fault *reterr) MUST_USE;
 void source_close(struct source *s);
-/* Brings the ledger's shared versions and the board up to date. */
+/* Brings the ledger's shared versions and the trial attributes up to date. */
 enum status source_refresh(struct source *s, struct fault *reterr) MUST_USE;
 
 /* Whether the machine's accounts have changed since source_refresh(). */

@@ -62,7 +62,7 @@ static void note_key(void *arg, char *key, int64_t revision)
         l->list->newest_revision = revision;
     }
     if (strncmp(key, first, home) == 0 && strcmp(key + home, "/") == 0) {
-        l->list->board_revision = revision;
+        l->list->attrs_revision = revision;
     }
     for (size_t i = 0; i < s->side.ledger->roots_count; i++) {
         const size_t size = strlen(s->roots[i].key);

@@ -17,7 +17,7 @@ struct source_list {
     struct arena arena;
     struct omap paths;
     int64_t newest_revision; /* of all keys that were listed */
-    int64_t board_revision;  /* of the marker that has the board */
+    int64_t attrs_revision;  /* of the marker that has the trial attributes */
 };
 
 /* Takes one request for each directory that holds roots. Where that fails, it

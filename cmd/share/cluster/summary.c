@@ -57,7 +57,8 @@ static bool is_private(const struct entry *e)
 }
 
 /* Returns the path, or the highest directory above it that hides its name. The
- * board is on the first root, so it has that root's rights, but no other's. */
+ * attributes are on the first root, so they have that root's rights, but no
+ * other's. */
 static const struct share_path *visible_part(struct ledger *l,
                                              const struct share_path *p)
 {
@@ -66,7 +67,8 @@ static const struct share_path *visible_part(struct ledger *l,
     }
     const struct share_path *visible = p;
     while ((p = ledger_parent(l, p)) != NULL) {
-        /* A root that is only private here does not protect the board. */
+        /* A root that is only private here does not protect the trial
+         * attributes. */
         const bool is_root = key_rest(p->key)[0] == '\0';
         const bool hides =
             is_root ? is_private(&p->local) && !is_private(&p->shared)

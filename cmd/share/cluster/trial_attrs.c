@@ -24,28 +24,31 @@
 #define FAILURES_MAX 120
 #define RECORD_SIZE  400 /* beyond this, no names of files are added */
 
-void board_init(struct board *b, const char *directory, const char *file,
-                const char *machine)
+void trial_attrs_init(struct trial_attrs *attrs, const char *directory,
+                      const char *file, const char *machine)
 {
-    *b = (struct board){.directory = directory, .machine = machine};
-    const int size = snprintf(b->prefix, sizeof b->prefix, KV_TRIAL_ATTRIBUTE);
+    *attrs = (struct trial_attrs){.directory = directory, .machine = machine};
+    const int size =
+        snprintf(attrs->prefix, sizeof attrs->prefix, KV_TRIAL_ATTRIBUTE);
     if (file != NULL) {
-        (void)snprintf(b->prefix + size, sizeof b->prefix - (size_t)size,
-                       "f%08" PRIx64 ".", hash_of(bytes_of(file)) >> 32);
+        (void)snprintf(attrs->prefix + size,
+                       sizeof attrs->prefix - (size_t)size, "f%08" PRIx64 ".",
+                       hash_of(bytes_of(file)) >> 32);
     }
 }
 
-void board_fini(struct board *b)
+void trial_attrs_fini(struct trial_attrs *attrs)
 {
-    free(b->others);
-    buf_fini(&b->names);
-    buf_fini(&b->own);
+    free(attrs->others);
+    buf_fini(&attrs->names);
+    buf_fini(&attrs->own);
 }
 
-static struct place open_home(const struct board *b)
+static struct place open_home(const struct trial_attrs *attrs)
 {
     return (struct place){
-        side_open(AT_FDCWD, b->directory, O_RDONLY | O_DIRECTORY, true), "."};
+        side_open(AT_FDCWD, attrs->directory, O_RDONLY | O_DIRECTORY, true),
+        "."};
 }
 
 static void add_name(struct buf *list, const char *name)
@@ -54,11 +57,11 @@ static void add_name(struct buf *list, const char *name)
 }
 
 /* Returns what follows the prefix and `kind` in a name, or NULL. */
-static const char *rest_of(const struct board *b, const char *name,
+static const char *rest_of(const struct trial_attrs *attrs, const char *name,
                            const char *kind)
 {
-    const size_t size = strlen(b->prefix);
-    return strncmp(name, b->prefix, size) == 0 &&
+    const size_t size = strlen(attrs->prefix);
+    return strncmp(name, attrs->prefix, size) == 0 &&
                    strncmp(name + size, kind, strlen(kind)) == 0
                ? name + size + strlen(kind)
                : NULL;
@@ -71,11 +74,11 @@ static const char *lane_name(unsigned lane, char ret[LANE_SIZE])
 }
 
 /* Returns 0 for another attribute. */
-static uint64_t serial_of(const struct board *b, unsigned lane,
+static uint64_t serial_of(const struct trial_attrs *attrs, unsigned lane,
                           const char *name)
 {
     char kind[LANE_SIZE];
-    const char *digits = rest_of(b, name, lane_name(lane, kind));
+    const char *digits = rest_of(attrs, name, lane_name(lane, kind));
     uint64_t serial;
     return digits != NULL && digits[0] != '0' &&
                    text_number(bytes_of(digits), 10, INT64_MAX, &serial)
@@ -83,19 +86,19 @@ static uint64_t serial_of(const struct board *b, unsigned lane,
                : 0;
 }
 
-static const char *verdict_attribute(const struct board *b,
+static const char *verdict_attribute(const struct trial_attrs *attrs,
                                      const struct verdict *v,
                                      char ret[XATTR_NAME_MAX])
 {
     char kind[LANE_SIZE];
-    (void)snprintf(ret, XATTR_NAME_MAX, "%s%s%" PRIu64, b->prefix,
+    (void)snprintf(ret, XATTR_NAME_MAX, "%s%s%" PRIu64, attrs->prefix,
                    lane_name(v->lane, kind), v->serial);
     return ret;
 }
 
 /* Finds the lane's highest serial number. */
-static int list(const struct board *b, int fd, unsigned lane, struct buf *names,
-                uint64_t *ret)
+static int list(const struct trial_attrs *attrs, int fd, unsigned lane,
+                struct buf *names, uint64_t *ret)
 {
     const ssize_t size = flistxattr(
         fd, (char *)buf_reserve(names, XATTR_LIST_MAX), XATTR_LIST_MAX);
@@ -105,7 +108,7 @@ static int list(const struct board *b, int fd, unsigned lane, struct buf *names,
     }
     (void)buf_extend(names, (size_t)size);
     registry_each (name, names) {
-        const uint64_t serial = serial_of(b, lane, name);
+        const uint64_t serial = serial_of(attrs, lane, name);
         *ret = serial > *ret ? serial : *ret;
     }
     return 0;
@@ -173,7 +176,7 @@ static void parse_record(char *text, struct machine_record *ret)
 }
 
 /* A name has a hash of its value, so each value is read once. */
-static int read_record(const struct board *old, int fd, const char *name,
+static int read_record(const struct trial_attrs *old, int fd, const char *name,
                        struct machine_record *ret)
 {
     char value[VALUE_SIZE];
@@ -192,8 +195,8 @@ static int read_record(const struct board *old, int fd, const char *name,
     return error > 0 ? error : 0;
 }
 
-static int read_records(const struct board *old, int fd,
-                        const struct buf *names, struct board *ret)
+static int read_records(const struct trial_attrs *old, int fd,
+                        const struct buf *names, struct trial_attrs *ret)
 {
     size_t capacity = 0;
     int error = 0;
@@ -220,19 +223,20 @@ static int read_records(const struct board *old, int fd,
 
 /* A machine stores its record before it gives up its claim, so the names are
  * listed after the value is read. That of the serial in *ret is tried first. */
-static int read_verdict(const struct board *b, int fd, struct buf *names,
-                        struct verdict *ret)
+static int read_verdict(const struct trial_attrs *attrs, int fd,
+                        struct buf *names, struct verdict *ret)
 {
     enum { ATTEMPTS_MAX = 10 };
     char name[XATTR_NAME_MAX], value[VALUE_SIZE] = "";
     for (int i = 0; i < ATTEMPTS_MAX; i++) {
         const uint64_t tried = ret->serial;
-        int error =
-            tried != 0 ? get(fd, verdict_attribute(b, ret, name), value) : 0;
+        int error = tried != 0
+                        ? get(fd, verdict_attribute(attrs, ret, name), value)
+                        : 0;
         const bool is_read = error == 0;
         buf_clear(names);
         error = error == 0 || error == ENODATA
-                    ? list(b, fd, ret->lane, names, &ret->serial)
+                    ? list(attrs, fd, ret->lane, names, &ret->serial)
                     : error;
         if (error != 0 || ret->serial == 0 ||
             (is_read && ret->serial == tried)) {
@@ -243,73 +247,76 @@ static int read_verdict(const struct board *b, int fd, struct buf *names,
     return EAGAIN;
 }
 
-static int read_once(struct board *b, int fd)
+static int read_once(struct trial_attrs *attrs, int fd)
 {
     char name[XATTR_NAME_MAX];
     scoped_buf names = {0};
-    struct board now = {.directory = b->directory,
-                        .machine = b->machine,
-                        .cluster = b->cluster,
-                        .verdict.serial = fd >= 0 ? b->verdict.serial : 0};
-    memcpy(now.prefix, b->prefix, sizeof now.prefix);
-    int error = fd >= 0 ? read_verdict(b, fd, &names, &now.verdict) : 0;
+    struct trial_attrs now = {.directory = attrs->directory,
+                              .machine = attrs->machine,
+                              .cluster = attrs->cluster,
+                              .verdict.serial =
+                                  fd >= 0 ? attrs->verdict.serial : 0};
+    memcpy(now.prefix, attrs->prefix, sizeof now.prefix);
+    int error = fd >= 0 ? read_verdict(attrs, fd, &names, &now.verdict) : 0;
     if (fd >= 0 && error == 0 && now.verdict.serial == 0) {
         /* No attribute has this name, so nothing is written. */
         now.is_unsupported =
-            fsetxattr(fd, verdict_attribute(b, &now.verdict, name), "", 0,
+            fsetxattr(fd, verdict_attribute(attrs, &now.verdict, name), "", 0,
                       XATTR_REPLACE) != 0 &&
             errno == EOPNOTSUPP;
     }
-    error = error == 0 ? read_records(b, fd, &names, &now) : error;
-    const unsigned lane = verdict_lane(b->machine, now.others_count);
+    error = error == 0 ? read_records(attrs, fd, &names, &now) : error;
+    const unsigned lane = verdict_lane(attrs->machine, now.others_count);
     now.turn = now.verdict;
     if (error == 0 && lane != 0) {
-        now.turn = (struct verdict){.lane = lane, .serial = b->turn.serial};
-        error = read_verdict(b, fd, &names, &now.turn);
+        now.turn = (struct verdict){.lane = lane, .serial = attrs->turn.serial};
+        error = read_verdict(attrs, fd, &names, &now.turn);
     }
-    board_fini(error == 0 ? b : &now);
-    *b = error == 0 ? now : *b;
+    trial_attrs_fini(error == 0 ? attrs : &now);
+    *attrs = error == 0 ? now : *attrs;
     return error;
 }
 
 /* Another machine may replace a record that was just listed. */
-int board_read(struct board *b)
+int trial_attrs_read(struct trial_attrs *attrs)
 {
     enum { ATTEMPTS_MAX = 10 };
-    scoped_place home = open_home(b);
+    scoped_place home = open_home(attrs);
     int error = home.directory >= 0 || side_is_missing(errno) ? ENODATA : errno;
     for (int i = 0; i < ATTEMPTS_MAX && error == ENODATA; i++) {
-        error = read_once(b, home.directory);
+        error = read_once(attrs, home.directory);
     }
     return error;
 }
 
-int board_tell(struct board *b, const struct machine_record *record,
-               const char *share, const char *files)
+int trial_attrs_store_record(struct trial_attrs *attrs,
+                             const struct machine_record *record,
+                             const char *share, const char *files)
 {
     scoped_buf name = {0}, value = {0};
     bool is_there = false;
     if (record != NULL) {
         format_record(record, share, &value);
         put_files(&value, files);
-        buf_printf(&name, "%s" KV_TRIAL_MACHINE "%s", b->prefix, b->machine);
+        buf_printf(&name, "%s" KV_TRIAL_MACHINE "%s", attrs->prefix,
+                   attrs->machine);
     }
     if (value.size > 0) {
         buf_printf(&name, "@%08" PRIx64, hash_of(buf_bytes(&value)) >> 32);
     }
-    registry_each (old, &b->own) {
+    registry_each (old, &attrs->own) {
         is_there |= strcmp(old, buf_text(&name)) == 0;
     }
     const bool has_room =
         record != NULL &&
-        (b->own.size > 0 ||
-         b->others_count <
+        (attrs->own.size > 0 ||
+         attrs->others_count <
              (record->failed.count > 0 ? FAILURES_MAX : RECORDS_MAX));
-    if (b->own.size == (is_there ? name.size + 1 : 0) &&
+    if (attrs->own.size == (is_there ? name.size + 1 : 0) &&
         (is_there || !has_room)) {
         return 0;
     }
-    scoped_place home = open_home(b);
+    scoped_place home = open_home(attrs);
     if (home.directory < 0) {
         return errno;
     }
@@ -318,27 +325,27 @@ int board_tell(struct board *b, const struct machine_record *record,
                   0) != 0) {
         return errno;
     }
-    registry_each (old, &b->own) {
+    registry_each (old, &attrs->own) {
         if (strcmp(old, buf_text(&name)) != 0 &&
             fremovexattr(home.directory, old) != 0 && errno != ENODATA) {
             return errno;
         }
     }
-    buf_clear(&b->own);
+    buf_clear(&attrs->own);
     if (has_room) {
-        add_name(&b->own, buf_text(&name));
+        add_name(&attrs->own, buf_text(&name));
     }
     return 0;
 }
 
-int board_describe(const struct board *b, const char *paths)
+int trial_attrs_describe(const struct trial_attrs *attrs, const char *paths)
 {
     char name[XATTR_NAME_MAX], old[VALUE_SIZE];
-    scoped_place home = open_home(b);
+    scoped_place home = open_home(attrs);
     if (home.directory < 0) {
         return errno;
     }
-    (void)snprintf(name, sizeof name, "%spaths", b->prefix);
+    (void)snprintf(name, sizeof name, "%spaths", attrs->prefix);
     const bool is_there =
         get(home.directory, name, old) == 0 && strcmp(old, paths) == 0;
     return is_there ||
@@ -347,12 +354,12 @@ int board_describe(const struct board *b, const char *paths)
                : errno;
 }
 
-void board_drop_failures(const struct board *b)
+void trial_attrs_drop_failures(const struct trial_attrs *attrs)
 {
-    scoped_place home = open_home(b);
+    scoped_place home = open_home(attrs);
     size_t i = 0;
-    registry_each (name, &b->names) {
-        if (b->others[i++].failed.count > 0) {
+    registry_each (name, &attrs->names) {
+        if (attrs->others[i++].failed.count > 0) {
             (void)fremovexattr(home.directory, name);
         }
     }
@@ -360,7 +367,7 @@ void board_drop_failures(const struct board *b)
 
 /* --- the verdict --- */
 
-static int put(const struct board *b, struct place home,
+static int put(const struct trial_attrs *attrs, struct place home,
                const struct verdict *v, int flags)
 {
     if (home.directory < 0) {
@@ -369,26 +376,26 @@ static int put(const struct board *b, struct place home,
     char name[XATTR_NAME_MAX];
     scoped_buf value = {0};
     verdict_format(v, &value);
-    return fsetxattr(home.directory, verdict_attribute(b, v, name), value.data,
-                     value.size, flags) == 0
+    return fsetxattr(home.directory, verdict_attribute(attrs, v, name),
+                     value.data, value.size, flags) == 0
                ? 0
                : errno;
 }
 
 /* A slow machine can create a number that a later trial has removed again. It
  * then finds that trial's higher number. */
-int board_claim(struct board *b, const struct verdict *v)
+int trial_attrs_claim(struct trial_attrs *attrs, const struct verdict *v)
 {
     scoped_buf names = {0};
     uint64_t highest = 0;
-    scoped_place home = open_home(b);
-    int error = put(b, home, v, XATTR_CREATE);
+    scoped_place home = open_home(attrs);
+    int error = put(attrs, home, v, XATTR_CREATE);
     if (error != 0 ||
-        (error = list(b, home.directory, v->lane, &names, &highest)) != 0) {
+        (error = list(attrs, home.directory, v->lane, &names, &highest)) != 0) {
         return error;
     }
     registry_each (name, &names) {
-        const uint64_t serial = serial_of(b, v->lane, name);
+        const uint64_t serial = serial_of(attrs, v->lane, name);
         if (serial != 0 && serial < highest) {
             (void)fremovexattr(home.directory,
                                name); /* or the next claim does */
@@ -397,17 +404,20 @@ int board_claim(struct board *b, const struct verdict *v)
     return highest <= v->serial ? 0 : EEXIST;
 }
 
-int board_replace(const struct board *b, const struct verdict *v)
+int trial_attrs_replace(const struct trial_attrs *attrs,
+                        const struct verdict *v)
 {
-    scoped_place home = open_home(b);
-    return put(b, home, v, XATTR_REPLACE);
+    scoped_place home = open_home(attrs);
+    return put(attrs, home, v, XATTR_REPLACE);
 }
 
-void board_begin(struct board *b)
+void trial_attrs_begin(struct trial_attrs *attrs)
 {
-    if (board_read(b) == 0 &&
-        (b->verdict.serial == 0 || b->verdict.cluster != b->cluster)) {
-        (void)board_claim(b, &(struct verdict){.serial = b->verdict.serial + 1,
-                                               .cluster = b->cluster});
+    if (trial_attrs_read(attrs) == 0 &&
+        (attrs->verdict.serial == 0 ||
+         attrs->verdict.cluster != attrs->cluster)) {
+        (void)trial_attrs_claim(
+            attrs, &(struct verdict){.serial = attrs->verdict.serial + 1,
+                                     .cluster = attrs->cluster});
     }
 }

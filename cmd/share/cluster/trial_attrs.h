@@ -1,4 +1,4 @@
-/* A share's *board*: the verdict and the machines' records, which are extended
+/* The verdict on a share's files, and the machines' records. They are extended
  * attributes of a directory on the mount (lib/kv/trial.h). They therefore have
  * the rights of the share itself.
  *
@@ -11,12 +11,12 @@
 
 #include "cmd/share/rules/rules.h"
 
-struct board {
+struct trial_attrs {
     const char *directory, *machine;
     char prefix[32];  /* of its attributes, with the scope */
     uint64_t cluster; /* the caller sets it */
 
-    /* The results of board_read(). */
+    /* The results of trial_attrs_read(). */
     struct verdict verdict;
     struct verdict turn; /* the record of this machine's lane */
     struct machine_record *others;
@@ -28,28 +28,30 @@ struct board {
 
 /* `file` is the name of the share's first root if that is a file, or NULL. The
  * caller keeps the texts. */
-void board_init(struct board *b, const char *directory, const char *file,
-                const char *machine);
-void board_fini(struct board *b);
-/* A missing directory has an empty board. */
-int board_read(struct board *b);
+void trial_attrs_init(struct trial_attrs *attrs, const char *directory,
+                      const char *file, const char *machine);
+void trial_attrs_fini(struct trial_attrs *attrs);
+/* A missing directory has no attributes. */
+int trial_attrs_read(struct trial_attrs *attrs);
 
 /* EEXIST: another machine has claimed the trial. */
-int board_claim(struct board *b, const struct verdict *v);
+int trial_attrs_claim(struct trial_attrs *attrs, const struct verdict *v);
 /* ENODATA: another machine has taken the trial over. */
-int board_replace(const struct board *b, const struct verdict *v);
+int trial_attrs_replace(const struct trial_attrs *attrs,
+                        const struct verdict *v);
 /* Gives a new share an empty verdict, which shows that it is no standby's. */
-void board_begin(struct board *b);
+void trial_attrs_begin(struct trial_attrs *attrs);
 
 /* Stores this machine's record, unless it is there. NULL removes it. `share` is
  * the share's name on this machine. The words of `files` follow, as far as they
  * fit (summary.h). */
-int board_tell(struct board *b, const struct machine_record *record,
-               const char *share, const char *files);
+int trial_attrs_store_record(struct trial_attrs *attrs,
+                             const struct machine_record *record,
+                             const char *share, const char *files);
 /* Stores the share's name and paths (summary.h), unless they are there. */
-int board_describe(const struct board *b, const char *paths);
+int trial_attrs_describe(const struct trial_attrs *attrs, const char *paths);
 /* Removes the records of other machines' failures. Those machines write them
  * again if they still exist. */
-void board_drop_failures(const struct board *b);
+void trial_attrs_drop_failures(const struct trial_attrs *attrs);
 
 #endif

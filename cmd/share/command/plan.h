@@ -36,7 +36,7 @@ void share_plan_fini(struct share_plan *p);
 
 /* Ends the process unless the mount works within a few seconds. */
 void share_plan_await_mount(const char *mount);
-/* The first part of making a plan, in choices.c: the settings, from the flags
+/* The first part of making a plan, in arguments.c: the settings, from the flags
  * and from what the machine has. */
 void share_plan_choose(struct share_plan *p, const struct args *a,
                        const char *name);

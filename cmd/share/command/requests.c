@@ -32,10 +32,10 @@ static enum status explain(const struct share_settings *s,
                            s->share);
 }
 
-/* A restart of the share forgets the order. */
-static enum status await_order(const struct share_settings *s, const char *id,
-                               int64_t timeout_ns, struct buf *details,
-                               struct fault *reterr)
+/* A restart of the share forgets the request. */
+static enum status await_request(const struct share_settings *s, const char *id,
+                                 int64_t timeout_ns, struct buf *details,
+                                 struct fault *reterr)
 {
     scoped_arena arena = {0};
     const int64_t deadline_ns = job_now_ns() + timeout_ns;
@@ -60,19 +60,20 @@ static enum status await_order(const struct share_settings *s, const char *id,
     return ST_OK;
 }
 
-static enum status give(const struct share_settings *s, enum share_order order,
-                        int64_t timeout_ns, struct fault *reterr)
+static enum status send_and_wait(const struct share_settings *s,
+                                 enum share_request request, int64_t timeout_ns,
+                                 struct fault *reterr)
 {
-    static const char *const words[] = ORDER_WORDS;
+    static const char *const words[] = REQUEST_WORDS;
     scoped_buf id = {0}, text = {0}, details = {0};
     buf_printf(&id, "%d-%" PRId64, getpid(), job_now_ns());
-    buf_printf(&text, "%s %s", words[order], buf_text(&id));
+    buf_printf(&text, "%s %s", words[request], buf_text(&id));
     enum status st =
-        share_message_send(s->name, SHARE_ORDER, buf_text(&text), reterr);
+        share_message_send(s->name, SHARE_REQUEST, buf_text(&text), reterr);
     (void)fflush(stdout);
     progress_begin("waiting for the service", NULL);
     st = st == ST_OK
-             ? await_order(s, buf_text(&id), timeout_ns, &details, reterr)
+             ? await_request(s, buf_text(&id), timeout_ns, &details, reterr)
              : st;
     progress_end();
     if (st == ST_OK && !fields_has(&details, "copies", "")) {
@@ -84,17 +85,17 @@ static enum status give(const struct share_settings *s, enum share_order order,
                : st;
 }
 
-enum status orders_give(const struct share_settings *s, enum share_order order,
-                        struct fault *reterr)
+enum status requests_send(const struct share_settings *s,
+                          enum share_request request, struct fault *reterr)
 {
-    return give(s, order, TIMEOUT_NS, reterr);
+    return send_and_wait(s, request, TIMEOUT_NS, reterr);
 }
 
-void orders_let_finish(const struct share_settings *s)
+void requests_let_finish(const struct share_settings *s)
 {
     struct fault unused;
     if (source_is_reachable(s->mount)) {
-        (void)give(s, ORDER_NONE, FINISH_NS, &unused);
+        (void)send_and_wait(s, REQUEST_NONE, FINISH_NS, &unused);
     }
 }
 
@@ -117,8 +118,8 @@ static void preview_return(struct runner *r, const struct share_path *p)
 }
 
 /* It runs the rules on a copy of the share's ledger, which it does not save.
- * Returns whether the order replaces more than the share would by itself. */
-static bool preview(struct runner *r, enum share_order order)
+ * Returns whether the request replaces more than the share would by itself. */
+static bool preview(struct runner *r, enum share_request request)
 {
     struct share_world *w = &r->world;
     struct fault why;
@@ -127,10 +128,10 @@ static bool preview(struct runner *r, enum share_order order)
     ctl_check(runner_read(r, &why), &why);
     (void)w->read_service(w);
     ledger_each(p, &w->ledger)
-    { /* the order moves the bases that it overrules */
+    { /* the request moves the bases that it overrules */
         p->tried = p->base;
     }
-    w->memory.order = order;
+    w->memory.request = request;
     w->decision = rules_decide(&w->ledger, &w->memory, &w->facts);
     const struct decision d = w->decision;
     if (d.state == SHARE_UNINSTALLED) {
@@ -141,7 +142,7 @@ static bool preview(struct runner *r, enum share_order order)
     }
     ledger_each(p, &w->ledger)
     {
-        const bool is_reset = order == ORDER_RESET;
+        const bool is_reset = request == REQUEST_RESET;
         if (d.lost == LOST_SHARED_ROOT && !is_reset) {
             preview_return(r, p);
         }
@@ -154,11 +155,11 @@ static bool preview(struct runner *r, enum share_order order)
         }
         replaces |= is_shown && (is_reset || !entry_equal(&p->base, &p->tried));
     }
-    return replaces || (d.state == SHARE_LOST && order == ORDER_PUBLISH);
+    return replaces || (d.state == SHARE_LOST && request == REQUEST_PUBLISH);
 }
 
-void orders_resolve(const struct share_settings *s, enum share_order order,
-                    bool is_confirmed)
+void requests_resolve(const struct share_settings *s,
+                      enum share_request request, bool is_confirmed)
 {
     static struct runner runner;
     char dir[PATH_MAX];
@@ -169,15 +170,15 @@ void orders_resolve(const struct share_settings *s, enum share_order order,
                  s->share, s->share);
     }
     runner_init(&runner, s);
-    if (preview(&runner, order) && !is_confirmed) {
-        ctl_confirm(order == ORDER_RESET
+    if (preview(&runner, request) && !is_confirmed) {
+        ctl_confirm(request == REQUEST_RESET
                         ? "Replace this machine's files by the shared ones?"
                         : "Give all machines this one's files?",
                     "--yes");
     }
     const bool keeps_packaged = runner.world.decision.counts[PATH_PACKAGED] > 0;
     runner_fini(&runner);
-    if (orders_give(s, order, &why) != ST_OK) {
+    if (requests_send(s, request, &why) != ST_OK) {
         ctl_fail(CTL_ERROR, "%s", why.text);
     }
     (void)printf("This machine and the cluster have the same files of %s%s.\n",

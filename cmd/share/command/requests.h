@@ -1,4 +1,4 @@
-/* Has a running share carry out an order, and waits for the outcome. */
+/* Has a running share carry out a request, and waits for the outcome. */
 #ifndef CMD_SHARE_COMMAND_REQUESTS_H
 #define CMD_SHARE_COMMAND_REQUESTS_H
 
@@ -6,16 +6,17 @@
 #include "cmd/share/settings.h"
 
 /* Prints where replaced files were saved. If a difference remains, it fails
- * with the share's reason. ORDER_NONE only waits until the share has settled.
+ * with the share's reason. REQUEST_NONE only waits until the share has settled.
  */
-enum status orders_give(const struct share_settings *s, enum share_order order,
-                        struct fault *reterr) MUST_USE;
+enum status requests_send(const struct share_settings *s,
+                          enum share_request request,
+                          struct fault *reterr) MUST_USE;
 /* Waits up to half a minute for a change in progress, because a stop would take
  * it back or leave it unpublished. */
-void orders_let_finish(const struct share_settings *s);
-/* `keelfs share --reset` and `--publish`: shows what the order would replace,
- * asks unless `is_confirmed`, and gives it. Failures end the process. */
-void orders_resolve(const struct share_settings *s, enum share_order order,
-                    bool is_confirmed);
+void requests_let_finish(const struct share_settings *s);
+/* `keelfs share --reset` and `--publish`: shows what the request would replace,
+ * asks unless `is_confirmed`, and sends it. Failures end the process. */
+void requests_resolve(const struct share_settings *s,
+                      enum share_request request, bool is_confirmed);
 
 #endif

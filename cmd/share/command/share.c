@@ -212,7 +212,7 @@ static enum status carry_out(struct setup *u)
     if (st != ST_OK || !has_new_roots) {
         return st;
     }
-    st = orders_give(&p->settings, ORDER_NONE, &u->why);
+    st = requests_send(&p->settings, REQUEST_NONE, &u->why);
     return st == ST_INVALID && p->differences == 0 ? ST_OK : st;
 }
 
@@ -378,7 +378,7 @@ static void stop(const struct args *a, const char *name)
         return;
     }
     if (is_running(&s)) {
-        orders_let_finish(&s);
+        requests_let_finish(&s);
     }
     if (args_given(a, "directory") && drop_roots(a, &s)) {
         (void)printf("This machine keeps those files, and shares only the "
@@ -405,8 +405,9 @@ static void resolve(const struct args *a, const char *name, const char *flag)
                  name, name);
     }
     ctl_warn_ignored(a, flag, "directory," SETTINGS_FLAGS);
-    orders_resolve(&s, args_bool(a, "reset") ? ORDER_RESET : ORDER_PUBLISH,
-                   args_bool(a, "yes"));
+    requests_resolve(&s,
+                     args_bool(a, "reset") ? REQUEST_RESET : REQUEST_PUBLISH,
+                     args_bool(a, "yes"));
 }
 
 int ctl_share(const struct args *a)

@@ -93,24 +93,24 @@ static enum status check_roots(const struct runner *r, struct arena *arena,
     struct fault why;
     runner_init(&runner, &s);
     if (check_roots(&runner, &arena, &why) != ST_OK) {
-        follower_notify(false, "%s", why.text);
+        main_loop_notify(false, "%s", why.text);
         ctl_fail(CTL_ERROR, "%s", why.text);
     }
     take_back(name);
     runner.has_old_files = bind_mount_has_left_old_files(&s);
     begin_state(&runner);
-    follower_run(&runner);
+    main_loop_run(&runner);
 }
 
 /* The other machines no longer wait for one that has left the share. */
 static void withdraw(const struct share_settings *s)
 {
     static struct runner runner;
-    struct board *b = &runner.source.board;
+    struct trial_attrs *attrs = &runner.source.attrs;
     runner_init(&runner, s);
     if (records_exist(&runner.records) && runner_open(&runner, NULL) == ST_OK &&
-        board_read(b) == 0) {
-        (void)board_tell(b, NULL, s->name, "");
+        trial_attrs_read(attrs) == 0) {
+        (void)trial_attrs_store_record(attrs, NULL, s->name, "");
     }
 }
 

@@ -103,12 +103,12 @@ static const char *name_of(const struct local_scan *s,
         is_root ? s->side.ledger->roots[key_root(p->key)].local : p->key);
 }
 
-static void note_echo(struct local_scan *s, struct share_path *p,
-                      const struct entry *now, int64_t changed_ns)
+static void note_change(struct local_scan *s, struct share_path *p,
+                        const struct entry *now, int64_t changed_ns)
 {
     struct scanned_file *f = &p->scanned;
     const struct author author = authors_find(name_of(s, p));
-    struct echoed_change change = {.seen_ns = job_now_ns(), .is_local = true};
+    struct seen_change change = {.seen_ns = job_now_ns(), .is_local = true};
     if (author.person != AUTHOR_NOBODY) {
         *f = (struct scanned_file){0};
         return;
@@ -119,16 +119,16 @@ static void note_echo(struct local_scan *s, struct share_path *p,
     change.program =
         author.program[0] != '\0' ? hash_of(bytes_of(author.program)) : 0;
     const bool is_repeat =
-        change.seen_ns - f->echoes.last_ns < REPEAT_NS ||
-        (f->suspect == SUSPECT_CONTENTS && s->echoes.level > 0);
+        change.seen_ns - f->loop.last_ns < REPEAT_NS ||
+        (f->suspect == SUSPECT_CONTENTS && s->loop.level > 0);
     f->repeats = is_repeat ? f->repeats + 1 : 0;
     f->suspect = f->repeats >= REPEATS_MIN ? SUSPECT_CONTENTS : SUSPECT_NOT;
     if (p->local.kind == ENTRY_NONE || now->kind == ENTRY_NONE) {
         f->suspect = SUSPECT_NAME;
     }
-    echoes_note(&f->echoes, &s->reload, change);
+    reload_loop_note(&f->loop, &s->reload, change);
     if (f->suspect != SUSPECT_NOT) {
-        echoes_note_any(&s->echoes, &s->reload, change);
+        reload_loop_note_any(&s->loop, &s->reload, change);
     }
 }
 
@@ -141,10 +141,11 @@ static enum file_hold hold_of(const struct local_scan *s,
         return HOLD_NONE;
     }
     const enum file_hold own =
-        echoes_hold(&p->scanned.echoes, now_ns, s->has_trial);
-    const enum file_hold common = p->scanned.suspect != SUSPECT_NOT
-                                      ? echoes_hold(&s->echoes, now_ns, false)
-                                      : HOLD_NONE;
+        reload_loop_hold(&p->scanned.loop, now_ns, s->has_trial);
+    const enum file_hold common =
+        p->scanned.suspect != SUSPECT_NOT
+            ? reload_loop_hold(&s->loop, now_ns, false)
+            : HOLD_NONE;
     return own > common ? own : common;
 }
 
@@ -163,7 +164,7 @@ static void update(struct local_scan *s, struct share_path *p,
     const bool is_installed = entry_equal(now, &p->shared) ||
                               entry_equal(now, &p->base) ||
                               entry_equal(now, &p->tried);
-    if (s->tells_writers) {
+    if (s->tracks_writers) {
         p->own.writers |= s->period != 0
                               ? authors_since(name_of(s, p), s->period)
                               : WRITER_UNSEEN;
@@ -173,11 +174,11 @@ static void update(struct local_scan *s, struct share_path *p,
     if (entry_equal(now, &p->own.scanned)) {
         if (p->hold >= HOLD_LONG && changed_ns != p->changed_ns) { /* touched */
             p->scanned = (struct scanned_file){0};
-            s->echoes = (struct echoes){0};
+            s->loop = (struct reload_loop){0};
         }
     } else if (s->scans > 1 && !is_installed && !r->is_open &&
                !has_own_writes) {
-        note_echo(s, p, now, changed_ns);
+        note_change(s, p, now, changed_ns);
     }
     const bool is_settled =
         !r->is_open && clock_ns(CLOCK_REALTIME) - changed_ns >= RACY_NS;

@@ -12,7 +12,7 @@ struct local_scan {
     int events;                /* the inotify descriptor */
     struct last_reload reload; /* the caller keeps it current */
     bool has_trial;
-    bool tells_writers; /* for own_writes.h */
+    bool tracks_writers; /* for own_writes.h */
 
     /* The watches of directories in which only some names matter. */
     struct outer_watch {
@@ -23,7 +23,7 @@ struct local_scan {
     /* When the first event since the last scan came, and when the next scan is
      * due; 0 if none is. */
     int64_t first_event_ns, due_ns;
-    struct echoes echoes; /* of all suspect files */
+    struct reload_loop loop; /* of all suspect files */
     uint64_t scans;
     uint64_t
         period; /* of authors.h, in which the last whole scan began, or 0 */

@@ -45,11 +45,11 @@ enum package_change {
     PACKAGE_EDITED
 };
 
-/* What local.c remembers about a file between its scans. */
+/* What local_scan.c remembers about a file between its scans. */
 struct scanned_file {
     uint64_t scan;  /* the last one that has found it */
     uint64_t inode; /* 0 if it must be read again */
-    struct echoes echoes;
+    struct reload_loop loop;
     /* Whether the record of the whole share applies too: the file was just
      * created or removed, or has changed several times in a row. */
     enum { SUSPECT_NOT, SUSPECT_NAME, SUSPECT_CONTENTS } suspect;
@@ -131,7 +131,7 @@ static inline const struct entry *path_on_disk(const struct share_path *p)
 }
 
 /* What a command has asked for. */
-enum share_order { ORDER_NONE, ORDER_RESET, ORDER_PUBLISH };
+enum share_request { REQUEST_NONE, REQUEST_RESET, REQUEST_PUBLISH };
 
 enum lost_cause {
     LOST_NOT,

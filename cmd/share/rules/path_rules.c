@@ -74,10 +74,10 @@ uint64_t path_failure_print(struct ledger *l, const struct share_path *p)
  * key that a package has generated. */
 static uint64_t package_print(struct ledger *l, const struct share_path *p)
 {
-    const bool may_be_told =
+    const bool may_be_recorded =
         p->package == PACKAGE_PRISTINE ||
         (p->package == PACKAGE_EDITED && path_is_public(l, p));
-    return may_be_told ? entry_fingerprint(p->key, &p->packaged) : 0;
+    return may_be_recorded ? entry_fingerprint(p->key, &p->packaged) : 0;
 }
 
 /* If there are more, the first ones make room once they are published. */

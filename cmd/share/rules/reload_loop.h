@@ -2,11 +2,11 @@
  * not go on for ever.
  *
  * The writer has often exited before it could be asked, so this goes by time.
- * An echo is a change that the same program on this machine makes during or
- * soon after each reload. After enough echoes, two reloads wait for a pause, in
- * which an independent writer would continue. Further ones wait a minute, and
- * then twice as long each time. That cannot be told from a script that waits
- * for each of many edits to be loaded, so no change is held for ever.
+ * A *rewrite* is a change that the same program on this machine makes during or
+ * soon after each reload. After enough rewrites, two reloads wait for a pause,
+ * in which an independent writer would continue. Further ones wait a minute,
+ * and then twice as long each time. That cannot be told from a script that
+ * waits for each of many edits to be loaded, so no change is held for ever.
  *
  * Services also write late, twice, with several programs, or to new names. So
  * one more record for the whole share counts every reload that such changes
@@ -27,21 +27,21 @@ struct last_reload {
     bool has_restarted; /* a new process may write at any time of its start */
 };
 
-struct echoed_change {
+struct seen_change {
     int64_t made_ns, seen_ns;
     uint64_t program; /* a hash of its name and user; 0 if unknown */
     bool is_local;    /* it was made on this machine */
 };
 
 /* A zeroed struct has seen no change. */
-struct echoes {
+struct reload_loop {
     uint64_t program;
-    unsigned weight;   /* of the echoes in a row */
-    unsigned level;    /* the echoes since the weight has sufficed */
-    int64_t reload_ns; /* the beginning of the reload with the last echo */
-    int64_t echo_ns;   /* that echo */
-    int64_t delay_ns;  /* the longest from a beginning to its echo */
-    int64_t last_ns;   /* the last change */
+    unsigned weight;    /* of the rewrites in a row */
+    unsigned level;     /* the rewrites since the weight has sufficed */
+    int64_t reload_ns;  /* the beginning of the reload with the last rewrite */
+    int64_t rewrite_ns; /* that rewrite */
+    int64_t delay_ns;   /* the longest from a beginning to its rewrite */
+    int64_t last_ns;    /* the last change */
     /* When the present series of changes began, and its longest gap. */
     int64_t series_ns, gap_ns;
 };
@@ -50,16 +50,17 @@ enum file_hold {
     HOLD_NONE,
     HOLD_BRIEF, /* for a pause of some seconds */
     HOLD_LONG,  /* until a long series ends */
-    HOLD_ECHO   /* for at least a minute */
+    HOLD_LOOP   /* for at least a minute */
 };
 
-void echoes_note(struct echoes *e, const struct last_reload *reload,
-                 struct echoed_change change);
+void reload_loop_note(struct reload_loop *e, const struct last_reload *reload,
+                      struct seen_change change);
 /* For the record of the whole share. */
-void echoes_note_any(struct echoes *e, const struct last_reload *reload,
-                     struct echoed_change change);
+void reload_loop_note_any(struct reload_loop *e,
+                          const struct last_reload *reload,
+                          struct seen_change change);
 /* Applies to a file that has changed since the last reload. */
-enum file_hold echoes_hold(const struct echoes *e, int64_t now_ns,
-                           bool has_trial);
+enum file_hold reload_loop_hold(const struct reload_loop *e, int64_t now_ns,
+                                bool has_trial);
 
 #endif

@@ -129,7 +129,7 @@ static enum phase phase_decide(struct round *r)
         return PHASE_END;
     }
     if (d->state != SHARE_LOST && !d->may_be_standby) {
-        w->tell(w, d->state == SHARE_UNINSTALLED ? NULL : &d->record);
+        w->store_record(w, d->state == SHARE_UNINSTALLED ? NULL : &d->record);
     }
     if (d->state == SHARE_DUE) {
         return PHASE_CLAIM;
@@ -256,7 +256,7 @@ static enum outcome load(struct round *r)
         r->plan->restarts == RESTARTS_FOR_ENVIRONMENT;
     const enum outcome outcome = w->load(w, request);
     request.restarts = true;
-    return outcome_is_bad(outcome) && w->memory.forced == ORDER_RESET
+    return outcome_is_bad(outcome) && w->memory.forced == REQUEST_RESET
                ? w->load(w, request)
                : outcome;
 }
@@ -551,7 +551,7 @@ static enum phase phase_abort(struct round *r)
 }
 
 /* Others must know of a failed edit before they can claim. */
-static void tell_failures(struct round *r)
+static void record_failures(struct round *r)
 {
     struct machine_record record = r->decision->record;
     record.failed.count = 0;
@@ -561,17 +561,17 @@ static void tell_failures(struct round *r)
             versions_add(&record.failed, p->failed);
         }
     }
-    r->world->tell(r->world, &record);
+    r->world->store_record(r->world, &record);
 }
 
 static enum phase phase_release(struct round *r)
 {
     struct share_world *w = r->world;
     if (r->result != ROUND_FAILED && r->outcome != OUTCOME_TRYING) {
-        w->memory.forced = ORDER_NONE;
+        w->memory.forced = REQUEST_NONE;
     }
     if (r->plan->claims != CLAIMS_NOTHING) {
-        tell_failures(r);
+        record_failures(r);
         r->last.holder[0] = '\0';
         w->release(w, &r->last);
     }

@@ -39,7 +39,8 @@ struct share_world {
     enum claim_result (*claim)(struct share_world *w, const struct verdict *v);
     void (*release)(struct share_world *w, const struct verdict *v);
     /* Stores this machine's record, or with NULL removes it. */
-    void (*tell)(struct share_world *w, const struct machine_record *record);
+    void (*store_record)(struct share_world *w,
+                         const struct machine_record *record);
     bool (*publish)(struct share_world *w, struct steps *steps);
 
     struct ledger ledger;

@@ -18,7 +18,7 @@
 #define POLL_NS (2 * SECOND_NS) /* for what raises no event */
 
 /* One call of rules_decide(). */
-struct deliberation {
+struct reconciler {
     struct ledger *ledger;
     struct memory *memory;
     const struct facts *facts;
@@ -27,7 +27,7 @@ struct deliberation {
     bool has_unloaded; /* the service has not had some local version */
     bool has_arrived;  /* the cluster has such a version too */
     bool has_outdated; /* the cluster has a later one */
-    struct decision made;
+    struct decision decision;
 };
 
 uint64_t version_hash(struct share_version v)
@@ -40,18 +40,18 @@ uint64_t version_hash(struct share_version v)
 
 /* Returns whether that time has come, and otherwise asks for a decision then.
  */
-static bool has_come(struct deliberation *d, int64_t time_ns)
+static bool has_come(struct reconciler *r, int64_t time_ns)
 {
-    const bool has = d->facts->now_ns >= time_ns;
-    if (!has && (d->made.retry_ns == 0 || time_ns < d->made.retry_ns)) {
-        d->made.retry_ns = time_ns;
+    const bool has = r->facts->now_ns >= time_ns;
+    if (!has && (r->decision.retry_ns == 0 || time_ns < r->decision.retry_ns)) {
+        r->decision.retry_ns = time_ns;
     }
     return has;
 }
 
-static void poll_later(struct deliberation *d)
+static void poll_later(struct reconciler *r)
 {
-    (void)has_come(d, d->facts->now_ns + POLL_NS);
+    (void)has_come(r, r->facts->now_ns + POLL_NS);
 }
 
 static void track_since(int64_t *since_ns, bool holds, int64_t now_ns)
@@ -154,9 +154,9 @@ static void notice_old_side(struct ledger *l, struct memory *m,
 
 /* A root that is gone, or has lost all of several files at once, is more likely
  * an accident than an edit. Only a command can share an empty one. */
-static enum lost_cause find_missing_root(struct deliberation *d, size_t i)
+static enum lost_cause find_missing_root(struct reconciler *r, size_t i)
 {
-    struct ledger *l = d->ledger;
+    struct ledger *l = r->ledger;
     const struct share_path *root = ledger_root(l, i);
     size_t base = 0, local = 0, shared = 0;
     for (struct share_path *p = NULL;
@@ -166,7 +166,7 @@ static enum lost_cause find_missing_root(struct deliberation *d, size_t i)
         shared += entry_has_contents(&p->shared) && p->state != PATH_OWN;
     }
     const bool may_be_empty =
-        base < 2 || d->memory->forced != ORDER_NONE || local + shared == 0;
+        base < 2 || r->memory->forced != REQUEST_NONE || local + shared == 0;
     const bool has_other_kind =
         root->base.kind != ENTRY_NONE && root->local.kind != root->shared.kind;
     if (root->shared.kind == ENTRY_NONE || (shared == 0 && !may_be_empty) ||
@@ -187,17 +187,17 @@ static void keep_copies(struct ledger *l)
     }
 }
 
-static enum lost_cause find_loss(struct deliberation *d)
+static enum lost_cause find_loss(struct reconciler *r)
 {
     enum lost_cause lost = LOST_NOT;
-    for (size_t i = 0; i < d->ledger->roots_count && lost == LOST_NOT; i++) {
-        lost = find_missing_root(d, i);
-        d->made.lost_root = i;
+    for (size_t i = 0; i < r->ledger->roots_count && lost == LOST_NOT; i++) {
+        lost = find_missing_root(r, i);
+        r->decision.lost_root = i;
     }
     if (lost == LOST_SHARED_ROOT) {
-        keep_copies(d->ledger);
+        keep_copies(r->ledger);
     }
-    return lost != LOST_NOT ? lost : d->ledger->lost;
+    return lost != LOST_NOT ? lost : r->ledger->lost;
 }
 
 /* --- joining, and commands --- */
@@ -261,13 +261,13 @@ static bool has_all_roots(struct ledger *l, bool is_local)
     return has;
 }
 
-static void let_local_side_win(struct deliberation *d)
+static void let_local_side_win(struct reconciler *r)
 {
-    struct ledger *l = d->ledger;
-    const bool is_lost = find_loss(d) != LOST_NOT;
-    const bool refuses_incoming = d->made.judged == FILES_BAD ||
+    struct ledger *l = r->ledger;
+    const bool is_lost = find_loss(r) != LOST_NOT;
+    const bool refuses_incoming = r->decision.judged == FILES_BAD ||
                                   outcome_is_bad(l->shared_failure.outcome);
-    paths_classify(l, d->facts);
+    paths_classify(l, r->facts);
     ledger_each(p, l)
     {
         const bool is_incoming =
@@ -281,20 +281,21 @@ static void let_local_side_win(struct deliberation *d)
     }
 }
 
-static void take_order(struct deliberation *d)
+static void take_request(struct reconciler *r)
 {
-    struct ledger *l = d->ledger;
-    const enum share_order order = d->memory->order;
-    d->memory->order = ORDER_NONE;
-    if (order == ORDER_NONE || !has_all_roots(l, order == ORDER_PUBLISH)) {
+    struct ledger *l = r->ledger;
+    const enum share_request request = r->memory->request;
+    r->memory->request = REQUEST_NONE;
+    if (request == REQUEST_NONE ||
+        !has_all_roots(l, request == REQUEST_PUBLISH)) {
         return;
     }
-    if (order == ORDER_PUBLISH) {
-        let_local_side_win(d);
+    if (request == REQUEST_PUBLISH) {
+        let_local_side_win(r);
     } else {
         ledger_each(p, l)
         {
-            if (!own_writes_plan(p, d->facts, &p->shared)) {
+            if (!own_writes_plan(p, r->facts, &p->shared)) {
                 own_writes_forget(p);
             }
             give_up(l, p, &p->local);
@@ -306,31 +307,31 @@ static void take_order(struct deliberation *d)
         outcome_is_bad(l->shared_failure.outcome) && are_sides_equal(l);
     l->own_failure = l->shared_failure = (struct failure){0};
     l->known_bad = 0;
-    d->memory->forced = order;
-    d->memory->publish_ns = 0;
+    r->memory->forced = request;
+    r->memory->publish_ns = 0;
 }
 
 /* --- the verdict --- */
 
 /* Any write but the mirror's would end a standby. */
-static bool may_be_standby(const struct deliberation *d)
+static bool may_be_standby(const struct reconciler *r)
 {
-    const struct verdict *v = &d->facts->verdict;
-    bool may = (v->serial == 0 || v->cluster != d->facts->cluster) &&
-               d->memory->forced != ORDER_PUBLISH;
-    ledger_each(p, d->ledger)
+    const struct verdict *v = &r->facts->verdict;
+    bool may = (v->serial == 0 || v->cluster != r->facts->cluster) &&
+               r->memory->forced != REQUEST_PUBLISH;
+    ledger_each(p, r->ledger)
     {
         may &= p->shared.kind != ENTRY_FILE || p->may_be_mirrored;
     }
     return may;
 }
 
-static enum shared_files judge(const struct deliberation *d)
+static enum shared_files judge(const struct reconciler *r)
 {
-    const struct verdict *v = &d->facts->verdict;
-    const struct share_version files = d->made.version;
-    if (v->cluster != d->facts->cluster) { /* a standby has other revisions */
-        const bool has_failed = d->made.may_be_standby &&
+    const struct verdict *v = &r->facts->verdict;
+    const struct share_version files = r->decision.version;
+    if (v->cluster != r->facts->cluster) { /* a standby has other revisions */
+        const bool has_failed = r->decision.may_be_standby &&
                                 outcome_is_bad(v->outcome) &&
                                 v->version.names == files.names;
         return has_failed ? FILES_BAD : FILES_UNTRIED;
@@ -341,37 +342,38 @@ static enum shared_files judge(const struct deliberation *d)
     return v->outcome == OUTCOME_GOOD ? FILES_GOOD : FILES_BAD;
 }
 
-static void hear(struct hearing *h, const struct verdict *v, int64_t now_ns)
+static void note_heartbeat(struct last_heartbeat *h, const struct verdict *v,
+                           int64_t now_ns)
 {
     if (h->at_ns == 0 || v->serial != h->serial || v->beats != h->beats) {
-        *h = (struct hearing){now_ns, v->serial, v->beats};
+        *h = (struct last_heartbeat){now_ns, v->serial, v->beats};
     }
 }
 
-static void hear_verdict(struct deliberation *d)
+static void observe_verdict(struct reconciler *r)
 {
-    struct memory *m = d->memory;
-    d->made.version = ledger_version(d->ledger);
-    d->made.may_be_standby = may_be_standby(d);
-    d->made.judged = judge(d);
-    hear(&m->verdict, &d->facts->verdict, d->facts->now_ns);
-    hear(&m->turn, &d->facts->turn, d->facts->now_ns);
-    if (m->version_ns == 0 || version_hash(d->made.version) != m->version) {
-        m->version_ns = d->facts->now_ns;
-        m->version = version_hash(d->made.version);
+    struct memory *m = r->memory;
+    r->decision.version = ledger_version(r->ledger);
+    r->decision.may_be_standby = may_be_standby(r);
+    r->decision.judged = judge(r);
+    note_heartbeat(&m->verdict, &r->facts->verdict, r->facts->now_ns);
+    note_heartbeat(&m->turn, &r->facts->turn, r->facts->now_ns);
+    if (m->version_ns == 0 || version_hash(r->decision.version) != m->version) {
+        m->version_ns = r->facts->now_ns;
+        m->version = version_hash(r->decision.version);
     }
 }
 
-static bool is_held(struct deliberation *d, const struct verdict *v,
-                    const struct hearing *h)
+static bool is_held(struct reconciler *r, const struct verdict *v,
+                    const struct last_heartbeat *h)
 {
-    return v->holder[0] != '\0' && strcmp(v->holder, d->facts->machine) != 0 &&
-           !has_come(d, h->at_ns + DEAD_NS);
+    return v->holder[0] != '\0' && strcmp(v->holder, r->facts->machine) != 0 &&
+           !has_come(r, h->at_ns + DEAD_NS);
 }
 
-static bool is_claimed_elsewhere(struct deliberation *d)
+static bool is_claimed_elsewhere(struct reconciler *r)
 {
-    return is_held(d, &d->facts->verdict, &d->memory->verdict);
+    return is_held(r, &r->facts->verdict, &r->memory->verdict);
 }
 
 static bool has_last_verdict(const struct facts *f)
@@ -380,45 +382,45 @@ static bool has_last_verdict(const struct facts *f)
            strcmp(f->verdict.machine, f->machine) == 0;
 }
 
-static bool may_claim(const struct deliberation *d)
+static bool may_claim(const struct reconciler *r)
 {
-    return d->facts->right == CLAIM_ALLOWED && !d->made.may_be_standby;
+    return r->facts->right == CLAIM_ALLOWED && !r->decision.may_be_standby;
 }
 
 /* Whether this machine may load the shared files now. The machine of a bad
  * verdict goes first, so that a failed correction stops no second one. */
-static bool may_follow(struct deliberation *d)
+static bool may_follow(struct reconciler *r)
 {
-    const struct facts *f = d->facts;
-    const struct memory *m = d->memory;
+    const struct facts *f = r->facts;
+    const struct memory *m = r->memory;
     const bool can_judge =
-        may_claim(d) && f->service == SERVICE_RUNNING && !d->made.has_edits;
-    if (outcome_is_bad(d->ledger->shared_failure.outcome)) {
+        may_claim(r) && f->service == SERVICE_RUNNING && !r->decision.has_edits;
+    if (outcome_is_bad(r->ledger->shared_failure.outcome)) {
         return false;
     }
-    if (d->made.judged == FILES_GOOD || m->forced == ORDER_RESET) {
+    if (r->decision.judged == FILES_GOOD || m->forced == REQUEST_RESET) {
         return true;
     }
-    if (d->made.judged == FILES_BAD) {
+    if (r->decision.judged == FILES_BAD) {
         return can_judge && has_last_verdict(f);
     }
     if (f->right == CLAIM_UNSUPPORTED) {
         return true;
     }
-    if (is_claimed_elsewhere(d)) {
+    if (is_claimed_elsewhere(r)) {
         return false;
     }
     if (can_judge) {
         const bool yields =
             outcome_is_bad(f->verdict.outcome) && !has_last_verdict(f);
-        return has_come(d, m->version_ns + f->jitter_ns +
+        return has_come(r, m->version_ns + f->jitter_ns +
                                (yields ? YIELD_NS : SETTLE_NS));
     }
     /* A machine that joins without a running service has nothing to lose. */
-    const bool is_new = d->ledger->needs_restart &&
+    const bool is_new = r->ledger->needs_restart &&
                         f->service != SERVICE_RUNNING &&
                         !outcome_is_bad(f->verdict.outcome);
-    return is_new || has_come(d, m->version_ns + ALONE_NS);
+    return is_new || has_come(r, m->version_ns + ALONE_NS);
 }
 
 /* --- failures --- */
@@ -428,38 +430,38 @@ void rules_note_failure(struct ledger *l, struct share_path *p)
     p->failed = path_has_edit(p) ? path_failure_print(l, p) : 0;
 }
 
-static void expire_failures(struct deliberation *d)
+static void expire_failures(struct reconciler *r)
 {
-    struct ledger *l = d->ledger;
+    struct ledger *l = r->ledger;
     struct failure *own = &l->own_failure, *shared = &l->shared_failure;
-    const uint64_t run = d->facts->run;
+    const uint64_t run = r->facts->run;
     const bool has_new_run = run != 0 && run != own->run;
     const bool has_returned = run != 0 && shared->run == 0;
-    if (own->stamp != d->stamp || has_new_run || !d->made.has_edits) {
+    if (own->stamp != r->stamp || has_new_run || !r->decision.has_edits) {
         *own = (struct failure){0};
     }
-    if (shared->stamp != d->stamp || shared->version != d->memory->version ||
+    if (shared->stamp != r->stamp || shared->version != r->memory->version ||
         has_returned) {
         *shared = (struct failure){0};
     }
-    if (l->known_bad != d->stamp || !d->made.has_edits) {
+    if (l->known_bad != r->stamp || !r->decision.has_edits) {
         l->known_bad = 0;
     }
     ledger_each(p, l)
     {
-        p->failed = d->made.has_edits ? p->failed : 0;
+        p->failed = r->decision.has_edits ? p->failed : 0;
     }
 }
 
 /* A playbook makes the same typo everywhere, and only one machine may try it.
  * If all of another machine's failed edits are here, that outlasts its record.
  */
-static bool has_failed_elsewhere(struct deliberation *d)
+static bool has_failed_elsewhere(struct reconciler *r)
 {
-    struct ledger *l = d->ledger;
+    struct ledger *l = r->ledger;
     bool has = l->known_bad != 0;
-    for (size_t i = 0; i < d->facts->others_count; i++) {
-        const struct versions *failed = &d->facts->others[i].failed;
+    for (size_t i = 0; i < r->facts->others_count; i++) {
+        const struct versions *failed = &r->facts->others[i].failed;
         size_t found = 0;
         ledger_each(p, l)
         {
@@ -468,113 +470,113 @@ static bool has_failed_elsewhere(struct deliberation *d)
         }
         has |= found > 0;
         l->known_bad =
-            found > 0 && found == failed->count ? d->stamp : l->known_bad;
+            found > 0 && found == failed->count ? r->stamp : l->known_bad;
     }
     return has;
 }
 
 /* A stopped service would pass any trial. */
-static bool has_failed_here(const struct deliberation *d)
+static bool has_failed_here(const struct reconciler *r)
 {
     bool is_same = true;
-    ledger_each(p, d->ledger)
+    ledger_each(p, r->ledger)
     {
         is_same &= p->failed ==
-                   (path_has_edit(p) ? path_failure_print(d->ledger, p) : 0);
+                   (path_has_edit(p) ? path_failure_print(r->ledger, p) : 0);
     }
-    return is_same && d->facts->service >= SERVICE_OFF;
+    return is_same && r->facts->service >= SERVICE_OFF;
 }
 
-static bool is_known_bad(struct deliberation *d)
+static bool is_known_bad(struct reconciler *r)
 {
-    if (!d->made.has_edits || d->memory->forced != ORDER_NONE) {
+    if (!r->decision.has_edits || r->memory->forced != REQUEST_NONE) {
         return false;
     }
-    return d->made.record.failed.count > 0 ? has_failed_here(d)
-                                           : has_failed_elsewhere(d);
+    return r->decision.record.failed.count > 0 ? has_failed_here(r)
+                                               : has_failed_elsewhere(r);
 }
 
 /* --- the plan --- */
 
 /* Returns whether a program is about to finish with a file. */
-static bool count_paths(struct deliberation *d)
+static bool count_paths(struct reconciler *r)
 {
     bool is_open = false, is_paused = false;
-    ledger_each(p, d->ledger)
+    ledger_each(p, r->ledger)
     {
         const bool is_unloaded =
             p->state != PATH_BUSY && !entry_equal(&p->local, &p->loaded);
-        d->made.counts[p->state]++;
-        d->made.has_edits |= path_has_edit(p);
-        d->has_incoming |= p->state == PATH_INCOMING || p->state == PATH_MERGED;
-        d->has_unloaded |= is_unloaded;
-        d->has_arrived |= is_unloaded && p->state == PATH_EQUAL;
-        d->has_outdated |= is_unloaded && p->state == PATH_INCOMING;
+        r->decision.counts[p->state]++;
+        r->decision.has_edits |= path_has_edit(p);
+        r->has_incoming |= p->state == PATH_INCOMING || p->state == PATH_MERGED;
+        r->has_unloaded |= is_unloaded;
+        r->has_arrived |= is_unloaded && p->state == PATH_EQUAL;
+        r->has_outdated |= is_unloaded && p->state == PATH_INCOMING;
         is_open |= p->state == PATH_BUSY && p->is_open;
         is_paused |= p->state == PATH_BUSY && p->hold == HOLD_BRIEF;
         if (p->state == PATH_BUSY && p->hold != HOLD_NONE) {
-            poll_later(d);
+            poll_later(r);
         }
     }
-    struct memory *m = d->memory;
-    d->has_unloaded |= d->made.has_edits && m->forced == ORDER_PUBLISH;
-    track_since(&m->writing_ns, is_open, d->facts->now_ns);
-    return is_paused || (is_open && !has_come(d, m->writing_ns + WRITER_NS));
+    struct memory *m = r->memory;
+    r->has_unloaded |= r->decision.has_edits && m->forced == REQUEST_PUBLISH;
+    track_since(&m->writing_ns, is_open, r->facts->now_ns);
+    return is_paused || (is_open && !has_come(r, m->writing_ns + WRITER_NS));
 }
 
-static bool is_refused(const struct deliberation *d)
+static bool is_refused(const struct reconciler *r)
 {
-    return d->made.judged == FILES_BAD ||
-           outcome_is_bad(d->ledger->shared_failure.outcome);
+    return r->decision.judged == FILES_BAD ||
+           outcome_is_bad(r->ledger->shared_failure.outcome);
 }
 
-static void choose_actions(struct deliberation *d)
+static void choose_actions(struct reconciler *r)
 {
-    struct decision *made = &d->made;
-    const struct ledger *l = d->ledger;
+    struct decision *decision = &r->decision;
+    const struct ledger *l = r->ledger;
     const bool has_failed = outcome_is_bad(l->own_failure.outcome);
-    const bool follows = (d->has_incoming || d->has_arrived) && may_follow(d);
+    const bool follows = (r->has_incoming || r->has_arrived) && may_follow(r);
     /* An outdated version may be a typo that another machine has corrected. */
     const bool must_follow =
-        d->has_outdated && !(made->has_edits && is_refused(d));
+        r->has_outdated && !(decision->has_edits && is_refused(r));
     const bool is_stale =
-        d->has_unloaded || l->needs_reload || made->record.failed.count > 0;
+        r->has_unloaded || l->needs_reload || decision->record.failed.count > 0;
     const bool may_load =
-        made->has_edits ? !has_failed : !d->has_arrived || follows;
+        decision->has_edits ? !has_failed : !r->has_arrived || follows;
     if (has_failed || outcome_is_bad(l->shared_failure.outcome)) {
-        poll_later(d); /* for a start by hand */
+        poll_later(r); /* for a start by hand */
     }
     if (must_follow && !follows) {
         return;
     }
-    const bool installs = d->has_incoming && follows;
-    made->plan.loads = installs               ? LOADS_INCOMING
-                       : is_stale && may_load ? LOADS_LOCAL
-                                              : LOADS_NOTHING;
-    made->plan.publishes = made->has_edits && (!has_failed || installs) &&
-                           (made->counts[PATH_EDITED] > 0 || installs) &&
-                           !made->may_be_standby &&
-                           has_come(d, d->memory->publish_ns);
+    const bool installs = r->has_incoming && follows;
+    decision->plan.loads = installs               ? LOADS_INCOMING
+                           : is_stale && may_load ? LOADS_LOCAL
+                                                  : LOADS_NOTHING;
+    decision->plan.publishes =
+        decision->has_edits && (!has_failed || installs) &&
+        (decision->counts[PATH_EDITED] > 0 || installs) &&
+        !decision->may_be_standby && has_come(r, r->memory->publish_ns);
 }
 
 /* Files with a good verdict still go to one machine at a time, until one has
  * confirmed it: they may suit only the machine where they were written. */
-static void choose_trial(struct deliberation *d)
+static void choose_trial(struct reconciler *r)
 {
-    const struct decision *made = &d->made;
-    struct round_plan *plan = &d->made.plan;
-    const struct facts *f = d->facts;
-    const struct memory *m = d->memory;
-    const bool takes_shared = plan->loads == LOADS_INCOMING || d->has_arrived;
-    const bool is_first = (made->has_edits && d->has_unloaded) ||
-                          made->counts[PATH_MERGED] > 0 ||
-                          (takes_shared && made->judged != FILES_GOOD);
+    const struct decision *decision = &r->decision;
+    struct round_plan *plan = &r->decision.plan;
+    const struct facts *f = r->facts;
+    const struct memory *m = r->memory;
+    const bool takes_shared = plan->loads == LOADS_INCOMING || r->has_arrived;
+    const bool is_first = (decision->has_edits && r->has_unloaded) ||
+                          decision->counts[PATH_MERGED] > 0 ||
+                          (takes_shared && decision->judged != FILES_GOOD);
     const bool is_second = takes_shared && !f->verdict.is_confirmed;
     const bool is_trial = plan->publishes || (f->service == SERVICE_RUNNING &&
                                               (is_first || is_second));
     const bool edits_never_pause =
         m->editing_ns != 0 && f->now_ns - m->editing_ns >= PATIENCE_NS;
-    plan->claims = is_trial && may_claim(d) ? CLAIMS_TRIAL : CLAIMS_NOTHING;
+    plan->claims = is_trial && may_claim(r) ? CLAIMS_TRIAL : CLAIMS_NOTHING;
     plan->watches = edits_never_pause ? WATCHES_NOT
                     : is_first        ? WATCHES_FULLY
                                       : WATCHES_BRIEFLY;
@@ -583,19 +585,19 @@ static void choose_trial(struct deliberation *d)
 /* --- restarts --- */
 
 /* A daemon gets the variables in such a file only when it starts. */
-static bool changes_environment(const struct deliberation *d)
+static bool changes_environment(const struct reconciler *r)
 {
-    bool does = d->memory->has_tried_environment;
-    ledger_each(p, d->ledger)
+    bool does = r->memory->has_tried_environment;
+    ledger_each(p, r->ledger)
     {
         const bool is_incoming =
             p->state == PATH_INCOMING || p->state == PATH_MERGED;
         const bool is_unloaded =
             p->state != PATH_BUSY && !entry_equal(&p->local, &p->loaded);
         if (is_unloaded ||
-            (is_incoming && d->made.plan.loads == LOADS_INCOMING)) {
+            (is_incoming && r->decision.plan.loads == LOADS_INCOMING)) {
             scoped_buf path = {0};
-            ledger_put_path(d->ledger, p->key, false, &path);
+            ledger_put_path(r->ledger, p->key, false, &path);
             does |= fnmatch("/etc/@(default|sysconfig)/*", buf_text(&path),
                             FNM_EXTMATCH) == 0;
         }
@@ -605,34 +607,34 @@ static bool changes_environment(const struct deliberation *d)
 
 /* A machine that must not write cannot take a turn. It lets those go first that
  * can, and then waits for a random time. */
-static bool awaits_quiet(struct deliberation *d)
+static bool awaits_quiet(struct reconciler *r)
 {
-    const struct memory *m = d->memory;
-    const int64_t stagger_ns = SETTLE_NS + STAGGER * d->facts->jitter_ns;
-    const bool is_quiet = !is_held(d, &d->facts->turn, &m->turn) &&
-                          has_come(d, m->turn.at_ns + stagger_ns) &&
-                          has_come(d, m->queued_ns + stagger_ns);
-    return !is_quiet && !has_come(d, m->queued_ns + PATIENCE_NS + stagger_ns);
+    const struct memory *m = r->memory;
+    const int64_t stagger_ns = SETTLE_NS + STAGGER * r->facts->jitter_ns;
+    const bool is_quiet = !is_held(r, &r->facts->turn, &m->turn) &&
+                          has_come(r, m->turn.at_ns + stagger_ns) &&
+                          has_come(r, m->queued_ns + stagger_ns);
+    return !is_quiet && !has_come(r, m->queued_ns + PATIENCE_NS + stagger_ns);
 }
 
-static void choose_restart(struct deliberation *d)
+static void choose_restart(struct reconciler *r)
 {
-    struct round_plan *plan = &d->made.plan;
-    if (changes_environment(d)) {
+    struct round_plan *plan = &r->decision.plan;
+    if (changes_environment(r)) {
         plan->restarts = RESTARTS_FOR_ENVIRONMENT;
-    } else if (plan->loads == LOADS_INCOMING && d->ledger->needs_restart) {
+    } else if (plan->loads == LOADS_INCOMING && r->ledger->needs_restart) {
         plan->restarts = RESTARTS_AFTER_JOIN;
     }
 }
 
 /* The service may have a quorum of its own, so running daemons are restarted in
  * turn. A trial's claim serves as a turn. */
-static bool awaits_turn(struct deliberation *d)
+static bool awaits_turn(struct reconciler *r)
 {
-    struct round_plan *plan = &d->made.plan;
-    const struct facts *f = d->facts;
+    struct round_plan *plan = &r->decision.plan;
+    const struct facts *f = r->facts;
     if (plan->claims == CLAIMS_TRIAL) {
-        return is_claimed_elsewhere(d);
+        return is_claimed_elsewhere(r);
     }
     const bool interrupts = plan->loads != LOADS_NOTHING &&
                             f->service == SERVICE_RUNNING &&
@@ -640,86 +642,86 @@ static bool awaits_turn(struct deliberation *d)
     if (!interrupts || f->right == CLAIM_UNSUPPORTED) {
         return false;
     }
-    track_since(&d->memory->queued_ns, true, f->now_ns);
-    if (!may_claim(d)) {
-        return awaits_quiet(d);
+    track_since(&r->memory->queued_ns, true, f->now_ns);
+    if (!may_claim(r)) {
+        return awaits_quiet(r);
     }
     plan->claims = CLAIMS_TURN;
-    return is_held(d, &f->turn, &d->memory->turn);
+    return is_held(r, &f->turn, &r->memory->turn);
 }
 
 /* --- deciding --- */
 
-static enum share_state plan_round(struct deliberation *d)
+static enum share_state plan_round(struct reconciler *r)
 {
-    struct decision *made = &d->made;
-    const bool is_writing = count_paths(d);
-    d->stamp = ledger_stamp(d->ledger);
+    struct decision *decision = &r->decision;
+    const bool is_writing = count_paths(r);
+    r->stamp = ledger_stamp(r->ledger);
     if (!is_writing) {
-        expire_failures(d);
+        expire_failures(r);
     }
-    paths_record(d->ledger, &made->record);
+    paths_record(r->ledger, &decision->record);
     if (is_writing) {
         return SHARE_WRITING;
     }
-    d->ledger->needs_restart &= d->has_incoming;
-    made->is_known_bad = is_known_bad(d);
-    if (made->is_known_bad) {
-        if (made->record.failed.count > 0) {
-            poll_later(d); /* for a start by hand */
+    r->ledger->needs_restart &= r->has_incoming;
+    decision->is_known_bad = is_known_bad(r);
+    if (decision->is_known_bad) {
+        if (decision->record.failed.count > 0) {
+            poll_later(r); /* for a start by hand */
         }
         return SHARE_BLOCKED;
     }
-    choose_actions(d);
-    if (made->plan.loads != LOADS_NOTHING || made->plan.publishes) {
-        choose_trial(d);
-        choose_restart(d);
-        return awaits_turn(d) ? SHARE_WAITING : SHARE_DUE;
+    choose_actions(r);
+    if (decision->plan.loads != LOADS_NOTHING || decision->plan.publishes) {
+        choose_trial(r);
+        choose_restart(r);
+        return awaits_turn(r) ? SHARE_WAITING : SHARE_DUE;
     }
     const bool awaits_load =
-        d->has_arrived && !outcome_is_bad(d->ledger->own_failure.outcome);
-    if ((d->has_incoming || awaits_load) && !is_refused(d)) {
+        r->has_arrived && !outcome_is_bad(r->ledger->own_failure.outcome);
+    if ((r->has_incoming || awaits_load) && !is_refused(r)) {
         return SHARE_WAITING;
     }
-    const bool differs = d->has_incoming || d->has_arrived || made->has_edits ||
-                         made->counts[PATH_CONFLICT] > 0 ||
-                         made->counts[PATH_BUSY] > 0;
+    const bool differs =
+        r->has_incoming || r->has_arrived || decision->has_edits ||
+        decision->counts[PATH_CONFLICT] > 0 || decision->counts[PATH_BUSY] > 0;
     return differs ? SHARE_BLOCKED : SHARE_IDLE;
 }
 
-static enum share_state deliberate(struct deliberation *d)
+static enum share_state reconcile(struct reconciler *r)
 {
-    struct ledger *l = d->ledger;
-    if (d->facts->service == SERVICE_MISSING && l->has_had_service) {
-        d->memory->order = ORDER_NONE;
+    struct ledger *l = r->ledger;
+    if (r->facts->service == SERVICE_MISSING && l->has_had_service) {
+        r->memory->request = REQUEST_NONE;
         return SHARE_UNINSTALLED;
     }
-    l->has_had_service = d->facts->service != SERVICE_MISSING;
-    rules_join(l, d->memory, d->facts);
-    hear_verdict(d);
-    take_order(d);
-    d->made.may_be_standby = may_be_standby(d);
-    d->made.lost = find_loss(d);
-    if (d->made.lost != LOST_NOT) {
+    l->has_had_service = r->facts->service != SERVICE_MISSING;
+    rules_join(l, r->memory, r->facts);
+    observe_verdict(r);
+    take_request(r);
+    r->decision.may_be_standby = may_be_standby(r);
+    r->decision.lost = find_loss(r);
+    if (r->decision.lost != LOST_NOT) {
         return SHARE_LOST;
     }
-    paths_classify(l, d->facts);
-    return plan_round(d);
+    paths_classify(l, r->facts);
+    return plan_round(r);
 }
 
 struct decision rules_decide(struct ledger *l, struct memory *m,
                              const struct facts *f)
 {
-    struct deliberation d = {.ledger = l, .memory = m, .facts = f};
+    struct reconciler r = {.ledger = l, .memory = m, .facts = f};
     must(l->roots_count > 0 && f->now_ns > 0);
-    memcpy(d.made.record.machine, f->machine, sizeof f->machine);
-    d.made.state = deliberate(&d);
-    const bool is_pending = d.made.state == SHARE_DUE ||
-                            d.made.state == SHARE_WAITING ||
-                            d.made.state == SHARE_WRITING;
-    m->forced = is_pending ? m->forced : ORDER_NONE;
+    memcpy(r.decision.record.machine, f->machine, sizeof f->machine);
+    r.decision.state = reconcile(&r);
+    const bool is_pending = r.decision.state == SHARE_DUE ||
+                            r.decision.state == SHARE_WAITING ||
+                            r.decision.state == SHARE_WRITING;
+    m->forced = is_pending ? m->forced : REQUEST_NONE;
     m->editing_ns = is_pending ? m->editing_ns : 0;
-    m->queued_ns = d.made.state == SHARE_WAITING ? m->queued_ns : 0;
-    must(d.made.state != SHARE_WAITING || d.made.retry_ns != 0);
-    return d.made;
+    m->queued_ns = r.decision.state == SHARE_WAITING ? m->queued_ns : 0;
+    must(r.decision.state != SHARE_WAITING || r.decision.retry_ns != 0);
+    return r.decision;
 }

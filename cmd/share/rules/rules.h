@@ -18,7 +18,7 @@ enum service_state {
     SERVICE_MISSING  /* the machine has no such unit */
 };
 
-/* What a machine tells the others. */
+/* What the other machines learn about one. */
 struct machine_record {
     char machine[VERDICT_NAME_SIZE];
     struct versions failed;   /* its edits that have failed */
@@ -62,18 +62,18 @@ struct facts {
 };
 
 /* When a claim was last seen to change. */
-struct hearing {
+struct last_heartbeat {
     int64_t at_ns;
     uint64_t serial, beats;
 };
 
 /* What the rules remember while the process lives. Zeroed at its start. */
 struct memory {
-    enum share_order order;  /* the caller sets it, and the rules take it */
-    enum share_order forced; /* the order that is being carried out */
+    enum share_request request; /* the caller sets it, and the rules take it */
+    enum share_request forced;  /* the request that is being carried out */
     bool has_scanned, has_looked; /* at the local side, and at both */
     /* After an outage, the caller sets these three times to 0. */
-    struct hearing verdict, turn;
+    struct last_heartbeat verdict, turn;
     int64_t version_ns; /* when the shared files were last seen to change */
     uint64_t version;
     int64_t queued_ns; /* since when a restart has awaited its turn, or 0 */
@@ -137,7 +137,7 @@ struct decision {
     bool has_edits;      /* some local version is not the cluster's */
     bool is_known_bad;   /* those edits have failed on another machine */
     bool may_be_standby; /* so the machine writes nothing */
-    struct machine_record record; /* what this machine has to tell */
+    struct machine_record record; /* this machine's, for the others */
     struct round_plan plan;       /* if the state is SHARE_DUE */
 };
 

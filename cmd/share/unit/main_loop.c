@@ -31,12 +31,12 @@
 #define PACKAGING_NS (600 * SECOND_NS)
 #define MOUNTS_NS    (5 * SECOND_NS) /* while a container has an old file */
 
-struct follower {
+struct main_loop {
     struct runner *runner;
     bool is_open, has_decided, has_announced;
-    struct buf order_id; /* of the order that is being served, or empty */
-    bool is_command;     /* that order is --reset or --publish */
-    int64_t failing_ns;  /* since when rounds have been failing, or 0 */
+    struct buf request_id; /* of the request that is being served, or empty */
+    bool is_command;       /* that request is --reset or --publish */
+    int64_t failing_ns;    /* since when rounds have been failing, or 0 */
     int64_t packaging_ns;
     unsigned rounds;    /* that have worked without a pause */
     uint64_t collected; /* the ledger for which blobs were last collected */
@@ -45,7 +45,7 @@ struct follower {
     struct owners_monitor owners;
 };
 
-void follower_notify(bool is_ready, const char *format, ...)
+void main_loop_notify(bool is_ready, const char *format, ...)
 {
     char text[1024];
     scoped_buf message = {0};
@@ -58,17 +58,17 @@ void follower_notify(bool is_ready, const char *format, ...)
     (void)notify_with_fd(buf_text(&message), -1);
 }
 
-static void announce(struct follower *f)
+static void announce(struct main_loop *loop)
 {
-    const struct share_root *root = f->runner->settings.roots;
-    if (f->runner->has_old_files) {
+    const struct share_root *root = loop->runner->settings.roots;
+    if (loop->runner->has_old_files) {
         return;
     }
-    if (!f->has_announced) {
-        follower_notify(true, SHARE_SHARING "%s as %s", root->source,
-                        root->local);
+    if (!loop->has_announced) {
+        main_loop_notify(true, SHARE_SHARING "%s as %s", root->source,
+                         root->local);
     }
-    f->has_announced = true;
+    loop->has_announced = true;
 }
 
 /* --- the files from before sharing (bind_mount.h) --- */
@@ -85,7 +85,7 @@ static void hold_service_back(const struct share_settings *s)
     for (size_t i = 0; i < daemons.count; i++) {
         starts_early |= daemons.all[i].starts_early;
     }
-    follower_notify(starts_early, SHARE_LACKING "%s", s->roots[0].source);
+    main_loop_notify(starts_early, SHARE_LACKING "%s", s->roots[0].source);
     if (!starts_early) {
         ctl_note("this machine's disk has the files of %s from before sharing, "
                  "so %s does not start until the shared ones are installed; to "
@@ -115,9 +115,9 @@ static enum status uncover_old_files(const struct share_settings *s,
 
 /* The shared files are installed. A daemon that runs already has loaded an
  * earlier version of them, so the next round reloads it. */
-static enum status release_service(struct follower *f, struct fault *reterr)
+static enum status release_service(struct main_loop *loop, struct fault *reterr)
 {
-    struct runner *r = f->runner;
+    struct runner *r = loop->runner;
     scoped_arena arena = {0};
     struct units daemons;
     bool may_run = !daemons_read(&arena, r->settings.units, &daemons);
@@ -129,12 +129,12 @@ static enum status release_service(struct follower *f, struct fault *reterr)
     st = st == ST_OK ? bind_mount_forget(&r->settings, reterr) : st;
     if (st == ST_OK) {
         r->has_old_files = false;
-        announce(f);
+        announce(loop);
     }
     return st;
 }
 
-/* --- orders --- */
+/* --- requests --- */
 
 static bool take_message(const struct runner *r, const char *name,
                          struct buf *ret)
@@ -143,50 +143,50 @@ static bool take_message(const struct runner *r, const char *name,
            file_delete(r->run_dir, name, NULL) == ST_OK;
 }
 
-static void take_order(struct follower *f)
+static void take_request(struct main_loop *loop)
 {
-    static const char *const words[] = ORDER_WORDS;
-    struct runner *r = f->runner;
+    static const char *const words[] = REQUEST_WORDS;
+    struct runner *r = loop->runner;
     scoped_buf text = {0};
     if (take_message(r, SHARE_PACKAGED, &text)) {
         rules_note_packaging(&r->world.ledger, false);
     }
-    if (!take_message(r, SHARE_ORDER, &text)) {
+    if (!take_message(r, SHARE_REQUEST, &text)) {
         return;
     }
     const char *id = strchrnul(buf_text(&text), ' ');
-    for (size_t i = ORDER_RESET; i < count_of(words); i++) {
+    for (size_t i = REQUEST_RESET; i < count_of(words); i++) {
         if (strncmp(buf_text(&text), words[i], strlen(words[i])) == 0) {
-            r->world.memory.order = (enum share_order)i;
+            r->world.memory.request = (enum share_request)i;
         }
     }
-    f->is_command = r->world.memory.order != ORDER_NONE;
-    buf_clear(&f->order_id);
-    buf_puts(&f->order_id, id + (*id != '\0'));
+    loop->is_command = r->world.memory.request != REQUEST_NONE;
+    buf_clear(&loop->request_id);
+    buf_puts(&loop->request_id, id + (*id != '\0'));
     r->refused_ns = 0;
     r->is_source_due = true;
-    if (r->world.memory.order != ORDER_NONE) {
+    if (r->world.memory.request != REQUEST_NONE) {
         r->copies[0] = '\0';
         fields_set(&r->details, "copies", "");
     }
 }
 
-static void end_order(struct follower *f, bool differs)
+static void end_request(struct main_loop *loop, bool differs)
 {
-    struct runner *r = f->runner;
-    if (f->order_id.size > 0) {
-        fields_set(&r->details, "served", buf_text(&f->order_id));
+    struct runner *r = loop->runner;
+    if (loop->request_id.size > 0) {
+        fields_set(&r->details, "served", buf_text(&loop->request_id));
         fields_set(&r->details, "differs", differs ? "yes" : "");
     }
-    buf_clear(&f->order_id);
-    r->world.memory.order = ORDER_NONE;
+    buf_clear(&loop->request_id);
+    r->world.memory.request = REQUEST_NONE;
 }
 
 /* --- a round --- */
 
-static enum status open_share(struct follower *f, struct fault *reterr)
+static enum status open_share(struct main_loop *loop, struct fault *reterr)
 {
-    struct runner *r = f->runner;
+    struct runner *r = loop->runner;
     char departure[PATH_MAX];
     if (unlink(share_departure(r->settings.name, departure)) == 0) {
         records_forget(&r->records); /* it has a new cluster */
@@ -205,7 +205,7 @@ static enum status open_share(struct follower *f, struct fault *reterr)
         ctl_fail(CTL_ERROR, "cannot watch %s: %s", r->settings.roots[0].source,
                  strerror(error));
     }
-    f->is_open = true;
+    loop->is_open = true;
     return ST_OK;
 }
 
@@ -216,7 +216,7 @@ static enum status seed(struct runner *r, size_t root, struct fault *reterr)
     const uint32_t bit = UINT32_C(1) << root;
     const bool is_new = (l->joined & bit) == 0 && !r->has_old_files;
     const bool is_wanted = is_new ? !l->has_had_service || l->joined != 0
-                                  : r->world.memory.order == ORDER_PUBLISH;
+                                  : r->world.memory.request == REQUEST_PUBLISH;
     if (!is_wanted || !seeding_is_due(&r->source, root)) {
         return ST_OK;
     }
@@ -234,16 +234,16 @@ static enum status seed(struct runner *r, size_t root, struct fault *reterr)
 static enum status prepare_roots(struct runner *r, struct fault *reterr)
 {
     struct ledger *l = &r->world.ledger;
-    const bool is_order = r->world.memory.order == ORDER_PUBLISH;
-    if (l->joined == (UINT32_C(1) << l->roots_count) - 1 && !is_order) {
+    const bool is_requested = r->world.memory.request == REQUEST_PUBLISH;
+    if (l->joined == (UINT32_C(1) << l->roots_count) - 1 && !is_requested) {
         return ST_OK;
     }
     enum status st = runner_read(r, reterr);
     if (st == ST_OK && (l->joined & 1) == 0) {
         owners_monitor_remember(r);
     }
-    if (st == ST_OK && is_order) {
-        board_drop_failures(&r->source.board);
+    if (st == ST_OK && is_requested) {
+        trial_attrs_drop_failures(&r->source.attrs);
     }
     for (size_t i = 0; i < l->roots_count && st == ST_OK; i++) {
         st = seed(r, i, reterr);
@@ -264,20 +264,20 @@ static enum status join_early(struct runner *r, struct fault *reterr)
     return records_save(&r->records, l, reterr);
 }
 
-static enum round_result run_round(struct follower *f)
+static enum round_result run_round(struct main_loop *loop)
 {
-    struct runner *r = f->runner;
+    struct runner *r = loop->runner;
     struct fault why;
-    enum status st = f->is_open ? ST_OK : open_share(f, &why);
-    take_order(f);
+    enum status st = loop->is_open ? ST_OK : open_share(loop, &why);
+    take_request(loop);
     if (st == ST_OK) {
         st = packages_take_notes(&r->records, &r->world.ledger, &why);
     }
     st = st == ST_OK ? prepare_roots(r, &why) : st;
-    if (st == ST_OK && !f->has_announced) {
+    if (st == ST_OK && !loop->has_announced) {
         st = join_early(r, &why);
     }
-    announce(f);
+    announce(loop);
     r->failure = st;
     if (st != ST_OK) {
         r->why = why;
@@ -291,7 +291,7 @@ static enum round_result run_round(struct follower *f)
     const bool has_shared_files =
         result == ROUND_DECIDED && r->world.decision.state == SHARE_IDLE;
     if (r->has_old_files && has_shared_files && r->failure == ST_OK) {
-        r->failure = release_service(f, &r->why);
+        r->failure = release_service(loop, &r->why);
         return r->failure != ST_OK ? ROUND_FAILED : ROUND_WORKED;
     }
     return r->failure != ST_OK ? ROUND_FAILED : result;
@@ -325,34 +325,34 @@ static void publish_findings(struct runner *r, struct buf *findings)
     runner_publish(r);
 }
 
-static bool is_stalled(const struct follower *f)
+static bool is_stalled(const struct main_loop *loop)
 {
-    const bool may_pass = f->runner->failure == ST_NO_LEADER;
-    return f->failing_ns != 0 &&
-           (!may_pass || job_now_ns() - f->failing_ns >= OUTAGE_NS);
+    const bool may_pass = loop->runner->failure == ST_NO_LEADER;
+    return loop->failing_ns != 0 &&
+           (!may_pass || job_now_ns() - loop->failing_ns >= OUTAGE_NS);
 }
 
-static void report(struct follower *f, bool is_waiting)
+static void report(struct main_loop *loop, bool is_waiting)
 {
-    struct runner *r = f->runner;
+    struct runner *r = loop->runner;
     scoped_buf findings = {0};
-    if (is_stalled(f)) {
-        findings_of_stall(r, r->why.text,
+    if (is_stalled(loop)) {
+        warnings_of_stall(r, r->why.text,
                           r->failure == ST_NO_LEADER
                               ? "repair the cluster or this machine's mount; "
                                 "the service keeps its files meanwhile"
                               : "remove the cause; the share then continues",
                           &findings);
-    } else if (f->packaging_ns != 0 &&
-               job_now_ns() - f->packaging_ns >= PACKAGING_NS) {
-        findings_of_stall(r, "the package manager is at work",
+    } else if (loop->packaging_ns != 0 &&
+               job_now_ns() - loop->packaging_ns >= PACKAGING_NS) {
+        warnings_of_stall(r, "the package manager is at work",
                           "let it finish, or end it", &findings);
     }
-    if (f->has_decided) {
-        findings_of_decision(r, &findings);
+    if (loop->has_decided) {
+        warnings_of_decision(r, &findings);
     }
-    buf_append(&findings, buf_bytes(&f->mounts));
-    buf_append(&findings, buf_bytes(&f->owners.findings));
+    buf_append(&findings, buf_bytes(&loop->mounts));
+    buf_append(&findings, buf_bytes(&loop->owners.findings));
     fields_set(&r->state, "change", is_waiting ? CHANGE_WAITING : "");
     publish_findings(r, &findings);
 }
@@ -365,75 +365,75 @@ static int64_t earlier(int64_t one_ns, int64_t other_ns)
 }
 
 /* Work that no change waits for. Returns when it is due again. */
-static int64_t tidy_up(struct follower *f)
+static int64_t tidy_up(struct main_loop *loop)
 {
-    struct runner *r = f->runner;
+    struct runner *r = loop->runner;
     const struct ledger *l = &r->world.ledger;
     int64_t due_ns = INT64_MAX;
-    if (f->collected != r->records.saved) {
-        f->collected = r->records.saved;
+    if (loop->collected != r->records.saved) {
+        loop->collected = r->records.saved;
         blobs_collect(&r->records.blobs, l);
         packages_add_hooks();
     }
-    if (f->serial != l->serial || f->mounts.size > 0) {
-        f->serial = l->serial;
-        buf_clear(&f->mounts);
-        findings_of_mounts(r, &f->mounts);
-        due_ns = f->mounts.size > 0 ? job_now_ns() + MOUNTS_NS : due_ns;
+    if (loop->serial != l->serial || loop->mounts.size > 0) {
+        loop->serial = l->serial;
+        buf_clear(&loop->mounts);
+        warnings_of_mounts(r, &loop->mounts);
+        due_ns = loop->mounts.size > 0 ? job_now_ns() + MOUNTS_NS : due_ns;
     }
     if (r->world.decision.state != SHARE_LOST &&
-        !owners_monitor_step(&f->owners, r)) {
+        !owners_monitor_step(&loop->owners, r)) {
         due_ns = job_now_ns() + RETRY_NS;
     }
     return due_ns;
 }
 
 /* Returns when to run the next round at the latest. */
-static int64_t conclude_round(struct follower *f, enum round_result result)
+static int64_t conclude_round(struct main_loop *loop, enum round_result result)
 {
-    struct runner *r = f->runner;
+    struct runner *r = loop->runner;
     const struct decision *d = &r->world.decision;
     const int64_t now_ns = job_now_ns();
-    f->failing_ns = r->failure == ST_OK  ? 0
-                    : f->failing_ns != 0 ? f->failing_ns
-                                         : now_ns;
-    f->rounds = result == ROUND_WORKED ? f->rounds + 1 : 0;
+    loop->failing_ns = r->failure == ST_OK     ? 0
+                       : loop->failing_ns != 0 ? loop->failing_ns
+                                               : now_ns;
+    loop->rounds = result == ROUND_WORKED ? loop->rounds + 1 : 0;
     if (result == ROUND_WORKED) { /* a path may keep escaping its step */
-        return f->rounds > 2 ? now_ns + CONTEND_NS * f->rounds : now_ns;
+        return loop->rounds > 2 ? now_ns + CONTEND_NS * loop->rounds : now_ns;
     }
     if (result == ROUND_FAILED) {
-        if (is_stalled(f)) {
-            end_order(f, true);
+        if (is_stalled(loop)) {
+            end_request(loop, true);
         }
-        report(f, r->failure == ST_OK);
+        report(loop, r->failure == ST_OK);
         return now_ns + (r->failure == ST_OK ? CONTEND_NS : RETRY_NS);
     }
     const bool is_waiting =
         d->state == SHARE_WAITING || d->state == SHARE_WRITING;
-    f->has_decided = true;
+    loop->has_decided = true;
     if (d->counts[PATH_EDITED] == 0) {
         r->unpublished.text[0] = '\0';
     }
     if (!is_waiting) {
         /* Both sides can have the same files, which fail. */
         const bool has_failed =
-            f->is_command &&
+            loop->is_command &&
             outcome_is_bad(r->world.ledger.shared_failure.outcome);
-        end_order(f, d->state != SHARE_IDLE || has_failed);
+        end_request(loop, d->state != SHARE_IDLE || has_failed);
         r->copies[0] = '\0'; /* or later copies would overwrite these */
     }
-    report(f, is_waiting);
-    const int64_t due_ns = is_waiting ? INT64_MAX : tidy_up(f);
-    report(f, is_waiting);
+    report(loop, is_waiting);
+    const int64_t due_ns = is_waiting ? INT64_MAX : tidy_up(loop);
+    report(loop, is_waiting);
     return earlier(due_ns, d->retry_ns);
 }
 
 /* Some daemons take longer than a trial to give up. A change in the source that
  * concerns another share's file costs no round. */
-static void await_event(struct follower *f, int64_t until_ns)
+static void await_event(struct main_loop *loop, int64_t until_ns)
 {
-    struct runner *r = f->runner;
-    const bool is_failing = f->failing_ns != 0;
+    struct runner *r = loop->runner;
+    const bool is_failing = loop->failing_ns != 0;
     for (;;) {
         const bool is_watching = job_now_ns() < r->reload.blamed_ns;
         const int64_t look_ns = is_watching ? job_now_ns() + SECOND_NS : 0;
@@ -462,39 +462,39 @@ static void watch_local_files(struct runner *r)
                  "cannot watch %s: %s; see fs.inotify.max_user_instances",
                  r->settings.roots[0].local, strerror(errno));
     }
-    local_scan_watch_name(&r->local, r->run_dir, SHARE_ORDER);
+    local_scan_watch_name(&r->local, r->run_dir, SHARE_REQUEST);
     local_scan_watch_name(&r->local, r->run_dir, SHARE_PACKAGED);
     local_scan_watch_name(&r->local, "/etc", "passwd");
     local_scan_watch_name(&r->local, "/etc", "group");
     authors_start();
-    r->local.tells_writers = r->settings.keeps_own_writes;
+    r->local.tracks_writers = r->settings.keeps_own_writes;
     runner_name_daemons(r);
 }
 
-void follower_run(struct runner *r)
+void main_loop_run(struct runner *r)
 {
-    struct follower f = {.runner = r};
+    struct main_loop loop = {.runner = r};
     watch_local_files(r);
     if (r->has_old_files) {
         hold_service_back(&r->settings);
     }
     /* Scripts expect the first copy to exist once the unit has started. */
     if (records_exist(&r->records) || systemctl_system_is_changing()) {
-        announce(&f);
+        announce(&loop);
     }
     check_prove(&r->settings);
     for (;;) {
         /* dpkg may be waiting for the start of a service that is held back. */
         if (!r->has_old_files &&
             packages_are_changing(&r->records, r->settings.name)) {
-            f.packaging_ns =
-                f.packaging_ns != 0 ? f.packaging_ns : job_now_ns();
-            announce(&f);
-            report(&f, false);
+            loop.packaging_ns =
+                loop.packaging_ns != 0 ? loop.packaging_ns : job_now_ns();
+            announce(&loop);
+            report(&loop, false);
             machine_sleep_ms(500);
             continue;
         }
-        f.packaging_ns = 0;
-        await_event(&f, conclude_round(&f, run_round(&f)));
+        loop.packaging_ns = 0;
+        await_event(&loop, conclude_round(&loop, run_round(&loop)));
     }
 }

@@ -25,7 +25,7 @@
 #include "lib/base/text.h"
 
 #define JITTER_NS  (500 * MS_NS)
-#define REFUSED_NS (30 * SECOND_NS) /* until the board is tried again */
+#define REFUSED_NS (30 * SECOND_NS) /* until a refused write is repeated */
 
 static struct runner *runner_of(struct share_world *w)
 {
@@ -51,7 +51,7 @@ void runner_publish(struct runner *r)
                       NULL);
 }
 
-/* --- the board --- */
+/* --- the trial attributes --- */
 
 static bool is_refusal(int error)
 {
@@ -67,7 +67,7 @@ static void choose_right(struct runner *r)
         r->refused_ns = 0;
     }
     f->right = r->refused_ns != 0 ? CLAIM_DENIED : CLAIM_ALLOWED;
-    if (!r->settings.has_trial || r->source.board.is_unsupported) {
+    if (!r->settings.has_trial || r->source.attrs.is_unsupported) {
         f->right = CLAIM_UNSUPPORTED;
     }
 }
@@ -77,7 +77,7 @@ static void note_write(struct runner *r, int error)
 {
     struct fault why;
     r->is_source_due = true;
-    r->source.has_read_board = false;
+    r->source.has_read_attrs = false;
     if (is_refusal(error)) {
         r->refused_ns = job_now_ns();
         choose_right(r);
@@ -85,7 +85,7 @@ static void note_write(struct runner *r, int error)
                error != ENOENT) {
         (void)succeeds(r,
                        fault_sys(&why, error, "cannot record a trial in %s",
-                                 r->source.board.directory),
+                                 r->source.attrs.directory),
                        &why);
     }
 }
@@ -93,7 +93,7 @@ static void note_write(struct runner *r, int error)
 static enum claim_result claim(struct share_world *w, const struct verdict *v)
 {
     struct runner *r = runner_of(w);
-    const int error = board_claim(&r->source.board, v);
+    const int error = trial_attrs_claim(&r->source.attrs, v);
     note_write(r, error);
     if (error != 0) {
         return is_refusal(error) ? CLAIM_REFUSED : CLAIM_LOST;
@@ -109,7 +109,7 @@ static void beat(struct runner *r)
 {
     if (r->beat_ns != 0 && job_now_ns() >= r->beat_ns) {
         r->claim.beats++;
-        r->beat_ns = board_replace(&r->source.board, &r->claim) == 0
+        r->beat_ns = trial_attrs_replace(&r->source.attrs, &r->claim) == 0
                          ? job_now_ns() + BEAT_NS
                          : 0;
     }
@@ -124,24 +124,27 @@ static void release(struct share_world *w, const struct verdict *v)
     last.beats = (is_last ? r->claim.beats : v->beats) + 1;
     r->beat_ns = 0;
     if (r->refused_ns == 0) {
-        note_write(r, board_replace(&r->source.board, &last));
+        note_write(r, trial_attrs_replace(&r->source.attrs, &last));
     }
 }
 
-static void tell(struct share_world *w, const struct machine_record *record)
+static void store_record(struct share_world *w,
+                         const struct machine_record *record)
 {
     struct runner *r = runner_of(w);
-    struct board *b = &r->source.board;
+    struct trial_attrs *attrs = &r->source.attrs;
     scoped_buf files = {0}, paths = {0};
-    if (r->refused_ns != 0 || b->is_unsupported) {
+    if (r->refused_ns != 0 || attrs->is_unsupported) {
         return;
     }
     summary_put_files(&files, w, &r->source);
-    const int error = board_tell(b, record, r->settings.name, buf_text(&files));
+    const int error = trial_attrs_store_record(attrs, record, r->settings.name,
+                                               buf_text(&files));
     /* Only once, because machines may disagree. Nothing depends on it. */
     if (error == 0 && record != NULL && !r->has_described) {
         summary_put_paths(&paths, r->settings.name, &r->source);
-        r->has_described = board_describe(b, buf_text(&paths)) != ENOENT;
+        r->has_described =
+            trial_attrs_describe(attrs, buf_text(&paths)) != ENOENT;
     }
     if (error != 0 && error != ENOENT) {
         note_write(r, error);
@@ -239,7 +242,7 @@ static bool sync_local(struct share_world *w)
 static bool read_shared(struct share_world *w)
 {
     struct runner *r = runner_of(w);
-    const struct board *b = &r->source.board;
+    const struct trial_attrs *attrs = &r->source.attrs;
     struct fault why;
     eventfd_t count;
     if (r->records.blobs.has_lost_one) {
@@ -253,15 +256,15 @@ static bool read_shared(struct share_world *w)
     if (r->is_source_due) {
         r->is_source_due = !succeeds(r, source_refresh(&r->source, &why), &why);
     }
-    r->source.side.is_plain = r->local.side.is_plain = b->is_unsupported;
-    if (b->is_unsupported) {
+    r->source.side.is_plain = r->local.side.is_plain = attrs->is_unsupported;
+    if (attrs->is_unsupported) {
         keep_local_access(&w->ledger);
     }
-    w->facts.cluster = b->cluster;
-    w->facts.verdict = b->verdict;
-    w->facts.turn = b->turn;
-    w->facts.others = b->others;
-    w->facts.others_count = b->others_count;
+    w->facts.cluster = attrs->cluster;
+    w->facts.verdict = attrs->verdict;
+    w->facts.turn = attrs->turn;
+    w->facts.others = attrs->others;
+    w->facts.others_count = attrs->others_count;
     choose_right(r);
     return !r->is_source_due;
 }
@@ -271,7 +274,7 @@ void runner_name_daemons(struct runner *r)
     scoped_arena arena = {0};
     scoped_buf names = {0};
     struct units daemons;
-    if (r->local.tells_writers &&
+    if (r->local.tracks_writers &&
         daemons_read(&arena, r->settings.units, &daemons)) {
         names_split(r->settings.units, &names);
         for (size_t i = 0; i < daemons.count; i++) {
@@ -355,7 +358,7 @@ static bool install(struct share_world *w, struct steps *steps)
                   &why)) {
         return false;
     }
-    findings_log_steps(&w->ledger, "installed", steps);
+    log_steps(&w->ledger, "installed", steps);
     return true;
 }
 
@@ -385,7 +388,7 @@ static bool publish(struct share_world *w, struct steps *steps)
         return false;
     }
     r->unpublished.text[0] = '\0';
-    findings_log_steps(&w->ledger, "published", steps);
+    log_steps(&w->ledger, "published", steps);
     return true;
 }
 
@@ -460,7 +463,7 @@ void runner_init(struct runner *r, const struct share_settings *settings)
                                    .load = load,
                                    .claim = claim,
                                    .release = release,
-                                   .tell = tell,
+                                   .store_record = store_record,
                                    .publish = publish},
                          .settings = *settings,
                          .source_events = -1,

@@ -28,9 +28,9 @@ struct runner {
 
     struct verdict claim; /* this machine's, while beat_ns is not 0 */
     int64_t beat_ns;      /* when to renew it */
-    /* The last time at which the board has refused this machine, or 0. */
+    /* The last time at which a write of a trial attribute was refused, or 0. */
     int64_t refused_ns;
-    bool has_described; /* the board has been given the share's paths */
+    bool has_described; /* the share's paths are in an attribute */
 
     /* The disk has the files from before sharing (bind_mount.h). The rules then
      * see a stopped service, so that they install the shared files without a

@@ -351,7 +351,7 @@ static void add_unpublished(struct phrases *p)
                   p->command));
 }
 
-void findings_of_decision(struct runner *r, struct buf *to)
+void warnings_of_decision(struct runner *r, struct buf *to)
 {
     const struct decision *d = &r->world.decision;
     struct phrases p;
@@ -372,7 +372,7 @@ void findings_of_decision(struct runner *r, struct buf *to)
     arena_fini(&p.arena);
 }
 
-void findings_of_stall(const struct runner *r, const char *cause,
+void warnings_of_stall(const struct runner *r, const char *cause,
                        const char *remedy, struct buf *to)
 {
     struct phrases p;
@@ -418,7 +418,7 @@ static bool find_stale_mount(const struct ledger *l, const char *table,
     return ret->size > 0;
 }
 
-void findings_of_mounts(const struct runner *r, struct buf *to)
+void warnings_of_mounts(const struct runner *r, struct buf *to)
 {
     scoped_buf point = {0};
     glob_t tables = {0};
@@ -445,8 +445,7 @@ void findings_of_mounts(const struct runner *r, struct buf *to)
 /* --- the log --- */
 
 /* A merge is a version that nobody has written, so each one is named. */
-void findings_log_steps(struct ledger *l, const char *verb,
-                        const struct steps *steps)
+void log_steps(struct ledger *l, const char *verb, const struct steps *steps)
 {
     size_t count = 0;
     for (size_t i = 0; i < steps->count; i++) {

@@ -6,16 +6,15 @@
 #include "cmd/share/unit/runner.h"
 
 /* Appends what follows from the last decision. */
-void findings_of_decision(struct runner *r, struct buf *to);
+void warnings_of_decision(struct runner *r, struct buf *to);
 /* Appends that the share cannot work for this reason. */
-void findings_of_stall(const struct runner *r, const char *cause,
+void warnings_of_stall(const struct runner *r, const char *cause,
                        const char *remedy, struct buf *to);
 /* Appends one if a container has mounted a single file that has been replaced
  * since. It reads the mount tables of all processes. */
-void findings_of_mounts(const struct runner *r, struct buf *to);
+void warnings_of_mounts(const struct runner *r, struct buf *to);
 
 /* Logs the steps that were carried out. */
-void findings_log_steps(struct ledger *l, const char *verb,
-                        const struct steps *steps);
+void log_steps(struct ledger *l, const char *verb, const struct steps *steps);
 
 #endif

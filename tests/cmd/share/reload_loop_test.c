@@ -8,7 +8,7 @@
 
 /* A file and the reloads that it causes, on virtual time. */
 struct world {
-    struct echoes echoes;
+    struct reload_loop loop;
     struct last_reload reload;
     int64_t now_ns, reload_ns;
     bool has_trial, is_changed;
@@ -24,17 +24,17 @@ static struct world new_world(int64_t reload_ns)
 
 static void change(struct world *w)
 {
-    echoes_note(&w->echoes, &w->reload,
-                (struct echoed_change){.made_ns = w->now_ns,
-                                       .seen_ns = w->now_ns,
-                                       .program = 1,
-                                       .is_local = true});
+    reload_loop_note(&w->loop, &w->reload,
+                     (struct seen_change){.made_ns = w->now_ns,
+                                          .seen_ns = w->now_ns,
+                                          .program = 1,
+                                          .is_local = true});
     w->is_changed = true;
 }
 
 static enum file_hold hold(const struct world *w)
 {
-    return echoes_hold(&w->echoes, w->now_ns, w->has_trial);
+    return reload_loop_hold(&w->loop, w->now_ns, w->has_trial);
 }
 
 static void pass(struct world *w, int64_t time_ns)
@@ -57,7 +57,7 @@ static void pass(struct world *w, int64_t time_ns)
 
 static const int64_t reload_times_ns[] = {TICK_NS, SECOND_NS, 8 * SECOND_NS};
 
-TEST(echoes, reloads_become_rare_if_each_one_rewrites_the_file)
+TEST(reload_loop, reloads_become_rare_if_each_one_rewrites_the_file)
 {
     for (size_t i = 0; i < count_of(reload_times_ns); i++) {
         struct world w = new_world(reload_times_ns[i]);
@@ -66,13 +66,13 @@ TEST(echoes, reloads_become_rare_if_each_one_rewrites_the_file)
         pass(&w, 3600 * SECOND_NS);
         const int reloads = w.reloads;
         EXPECT(reloads <= 12);
-        EXPECT_INT(hold(&w), HOLD_ECHO);
+        EXPECT_INT(hold(&w), HOLD_LOOP);
         pass(&w, SECOND_NS * 24 * 3600);
         EXPECT(w.reloads > reloads && w.reloads <= reloads + 6);
     }
 }
 
-TEST(echoes, the_last_of_any_regular_edits_is_loaded)
+TEST(reload_loop, the_last_of_any_regular_edits_is_loaded)
 {
     for (size_t i = 0; i < count_of(reload_times_ns); i++) {
         for (int64_t gap_ns = TICK_NS; gap_ns <= 15 * SECOND_NS;
@@ -94,7 +94,7 @@ TEST(echoes, the_last_of_any_regular_edits_is_loaded)
     }
 }
 
-TEST(echoes, occasional_edits_never_wait)
+TEST(reload_loop, occasional_edits_never_wait)
 {
     struct world w = new_world(SECOND_NS);
     for (int i = 1; i <= 50; i++) {
@@ -105,7 +105,7 @@ TEST(echoes, occasional_edits_never_wait)
     }
 }
 
-TEST(echoes, a_file_that_changes_every_few_seconds_waits_until_it_is_quiet)
+TEST(reload_loop, a_file_that_changes_every_few_seconds_waits_until_it_is_quiet)
 {
     for (int64_t gap_ns = SECOND_NS; gap_ns <= 9 * SECOND_NS;
          gap_ns += SECOND_NS) {
@@ -123,7 +123,7 @@ TEST(echoes, a_file_that_changes_every_few_seconds_waits_until_it_is_quiet)
     }
 }
 
-TEST(echoes, without_a_trial_frequent_edits_are_loaded)
+TEST(reload_loop, without_a_trial_frequent_edits_are_loaded)
 {
     for (int64_t gap_ns = SECOND_NS; gap_ns <= 9 * SECOND_NS;
          gap_ns += SECOND_NS) {
@@ -150,10 +150,10 @@ static int count_restarts(int64_t first_ns, int64_t second_ns)
          w.now_ns += TICK_NS) {
         const int64_t since_ns = w.now_ns - w.reload.began_ns;
         if (since_ns == first_ns || since_ns == second_ns) {
-            echoes_note_any(&w.echoes, &w.reload,
-                            (struct echoed_change){.made_ns = w.now_ns,
-                                                   .seen_ns = w.now_ns,
-                                                   .is_local = true});
+            reload_loop_note_any(&w.loop, &w.reload,
+                                 (struct seen_change){.made_ns = w.now_ns,
+                                                      .seen_ns = w.now_ns,
+                                                      .is_local = true});
             w.is_changed = true;
         }
         if (w.is_changed && hold(&w) == HOLD_NONE) {
@@ -165,13 +165,13 @@ static int count_restarts(int64_t first_ns, int64_t second_ns)
     return w.reloads;
 }
 
-TEST(echoes, restarts_become_rare_if_the_service_writes_late_or_twice)
+TEST(reload_loop, restarts_become_rare_if_the_service_writes_late_or_twice)
 {
     EXPECT(count_restarts(TICK_NS, 2 * SECOND_NS) <= 20);
     EXPECT(count_restarts(12 * SECOND_NS, 19 * SECOND_NS) <= 20);
 }
 
-TEST(echoes, changes_long_after_each_restart_are_never_held)
+TEST(reload_loop, changes_long_after_each_restart_are_never_held)
 {
     EXPECT_INT(count_restarts(30 * SECOND_NS, 30 * SECOND_NS), 120);
 }

@@ -100,7 +100,7 @@ struct machine {
     bool has_packaged, has_purged;
     unsigned writers[PATHS];       /* since the last scan */
     bool is_edited;                /* since the last scan */
-    bool has_held_file;            /* echoes.c holds AT_B */
+    bool has_held_file;            /* reload_loop.c holds AT_B */
     struct entry unwritten[PATHS]; /* what an open file will have */
 
     enum service_state service;
@@ -134,7 +134,7 @@ struct simulation {
     bool has_faults, only_appends, is_distant, is_traced;
     bool keeps_own_writes;
     bool loses_unsynced_data; /* when a storm switches a machine off */
-    bool has_orders;          /* --publish may have spread a daemon's lines */
+    bool has_requests;        /* --publish may have spread a daemon's lines */
     bool restarts;            /* the service cannot reload */
     size_t bystanders;        /* machines that have only a record */
     size_t most_interrupted;  /* services at one time */
@@ -237,7 +237,7 @@ void user_edit(struct machine *m);
 void daemon_write(struct machine *m, enum path p);
 void user_open(struct machine *m);
 void user_close(struct machine *m);
-void user_order(struct machine *m, enum share_order order);
+void user_request(struct machine *m, enum share_request request);
 /* These do nothing during a round, which dpkg's hooks wait for. */
 void package_upgrade(struct machine *m, uint16_t line);
 void package_purge(struct machine *m);

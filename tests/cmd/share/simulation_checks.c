@@ -167,7 +167,7 @@ void resolve(void)
     each_machine(m)
     {
         if (state_of(m) != SHARE_IDLE || has_reason(m)) {
-            user_order(m, pick(2) == 0 ? ORDER_RESET : ORDER_PUBLISH);
+            user_request(m, pick(2) == 0 ? REQUEST_RESET : REQUEST_PUBLISH);
             settle();
             /* Without claims, another publication can cause a new conflict. */
             require(state_of(m) == SHARE_IDLE || m->right != CLAIM_ALLOWED,
@@ -177,7 +177,7 @@ void resolve(void)
     each_machine(m)
     {
         if (state_of(m) != SHARE_IDLE || has_reason(m)) {
-            user_order(m, ORDER_RESET);
+            user_request(m, REQUEST_RESET);
         }
     }
     settle_in_agreement();

@@ -139,7 +139,7 @@ static void operate(struct machine *m, uint16_t *package)
     } else if (dice == 9) {
         toggle_service(m);
     } else {
-        user_order(m, dice == 10 ? ORDER_RESET : ORDER_PUBLISH);
+        user_request(m, dice == 10 ? REQUEST_RESET : REQUEST_PUBLISH);
     }
 }
 

@@ -9,25 +9,25 @@
 #include "tests/cmd/share/simulation.h"
 #include "tests/support/test.h"
 
-static void tell_of_edits(void)
+static void story_of_edits(void)
 {
     storm(WEATHER_EDITS);
     resolve();
 }
 
-static void tell_of_operations(void)
+static void story_of_operations(void)
 {
     storm(WEATHER_OPERATIONS);
     resolve();
 }
 
-static void tell_of_restores(void)
+static void story_of_restores(void)
 {
     storm(WEATHER_RESTORES);
     resolve();
 }
 
-static void tell_of_restricted_machines(void)
+static void story_of_restricted_machines(void)
 {
     const bool has_trials = pick(2) == 0;
     each_machine(m)
@@ -35,10 +35,10 @@ static void tell_of_restricted_machines(void)
         m->right = has_trials ? CLAIM_ALLOWED : CLAIM_UNSUPPORTED;
     }
     pick_machine()->right = has_trials ? CLAIM_DENIED : CLAIM_UNSUPPORTED;
-    tell_of_operations();
+    story_of_operations();
 }
 
-static void tell_of_appends_with_faults(void)
+static void story_of_appends_with_faults(void)
 {
     sim.only_appends = true;
     storm(WEATHER_EDITS);
@@ -46,7 +46,7 @@ static void tell_of_appends_with_faults(void)
     require_no_doubles();
 }
 
-static void tell_of_appends(void)
+static void story_of_appends(void)
 {
     sim.only_appends = true;
     for (size_t left = 3 + pick(20); left > 0; left--) {
@@ -57,7 +57,7 @@ static void tell_of_appends(void)
     require_no_doubles();
 }
 
-static void tell_of_one_edit(void)
+static void story_of_one_edit(void)
 {
     const uint16_t line = line_new(LINE_GOOD, 0);
     const uint64_t loads = sim.loads;
@@ -84,7 +84,7 @@ static void require_one_victim(size_t line)
 }
 
 /* It is made on one machine, on the mount, or by a playbook on all. */
-static void tell_of_typos(void)
+static void story_of_typos(void)
 {
     sim.is_distant = pick(2) == 0;
     for (size_t left = 3; left > 0; left--) {
@@ -118,7 +118,7 @@ static void tell_of_typos(void)
 }
 
 /* The others find out one at a time, and run again on their earlier files. */
-static void tell_of_a_line_for_one_machine(void)
+static void story_of_a_line_for_one_machine(void)
 {
     struct machine *editor = pick_machine();
     user_write(editor, AT_A, 0, line_new(LINE_LOCAL, editor->index));
@@ -141,7 +141,7 @@ static void tell_of_a_line_for_one_machine(void)
 }
 
 /* Each task runs on all machines, and the second replaces the first's line. */
-static void tell_of_a_playbook(void)
+static void story_of_a_playbook(void)
 {
     const uint16_t lines[] = {0, line_new(LINE_GOOD, 0),
                               line_new(LINE_GOOD, 0)};
@@ -161,7 +161,7 @@ static void tell_of_a_playbook(void)
     require_no_doubles();
 }
 
-static void tell_of_packages(void)
+static void story_of_packages(void)
 {
     const uint16_t line = line_new(LINE_PACKAGED, 0);
     const struct tree before = sim.cluster.files;
@@ -184,7 +184,7 @@ static void tell_of_packages(void)
 }
 
 /* As pg_dropcluster does, without the package manager. */
-static void tell_of_a_removed_configuration(void)
+static void story_of_a_removed_configuration(void)
 {
     struct machine *m = pick_machine();
     const struct tree before = sim.cluster.files;
@@ -197,13 +197,13 @@ static void tell_of_a_removed_configuration(void)
     machine_wake(m);
     settle();
     require(state_of(m) == SHARE_LOST, "a removed root is taken for an edit");
-    user_order(m, ORDER_RESET);
+    user_request(m, REQUEST_RESET);
     settle_in_agreement();
     require_same(m, &before, "the one before the removal");
 }
 
 /* A script's edits leave no pause for a trial. */
-static void tell_of_restless_edits(void)
+static void story_of_continuous_edits(void)
 {
     struct machine *m = pick_machine();
     const uint16_t first = line_new(LINE_GOOD, 0);
@@ -218,7 +218,7 @@ static void tell_of_restless_edits(void)
 }
 
 /* However long a typo has stood, its correction gets a whole trial. */
-static void tell_of_a_failed_correction(void)
+static void story_of_a_failed_correction(void)
 {
     struct machine *m = pick_machine();
     uint16_t last = 0;
@@ -231,14 +231,14 @@ static void tell_of_a_failed_correction(void)
         require_one_victim(typo);
         last = typo;
     }
-    user_order(m, ORDER_PUBLISH);
+    user_request(m, REQUEST_PUBLISH);
     settle();
-    user_order(m, ORDER_RESET);
+    user_request(m, REQUEST_RESET);
     settle_in_agreement();
 }
 
 /* The other files continue, and no event announces the end of the hold. */
-static void tell_of_a_held_file(void)
+static void story_of_a_held_file(void)
 {
     struct machine *m = pick_machine();
     const uint16_t line = line_new(LINE_GOOD, 0);
@@ -253,7 +253,7 @@ static void tell_of_a_held_file(void)
     settle_in_agreement();
 }
 
-static void tell_of_a_standby(void)
+static void story_of_a_standby(void)
 {
     const uint16_t line = line_new(LINE_GOOD, 0);
     struct machine *editor = pick_machine();
@@ -262,7 +262,7 @@ static void tell_of_a_standby(void)
     user_write(NULL, AT_A, 0, line);
     settle();
     require_everywhere(AT_A, line, true);
-    user_order(editor, ORDER_RESET);
+    user_request(editor, REQUEST_RESET);
     settle_in_agreement();
 }
 
@@ -282,7 +282,7 @@ static struct machine *await_installation(void)
 }
 
 /* The typo is undone while the machine that has tried it is away. */
-static void tell_of_a_crash_in_a_trial(void)
+static void story_of_a_crash_in_a_trial(void)
 {
     user_write(NULL, AT_A, 0, line_new(LINE_TYPO, 0));
     struct machine *m = await_installation();
@@ -293,7 +293,7 @@ static void tell_of_a_crash_in_a_trial(void)
 }
 
 /* The received line must not come back as that machine's edit. */
-static void tell_of_a_crash_after_a_commit(void)
+static void story_of_a_crash_after_a_commit(void)
 {
     const uint16_t line = line_new(LINE_GOOD, 0);
     user_write(NULL, AT_A, 0, line);
@@ -308,7 +308,7 @@ static void tell_of_a_crash_after_a_commit(void)
 }
 
 /* The editor has not synced its files, but the share has seen them. */
-static void tell_of_a_power_cut(void)
+static void story_of_a_power_cut(void)
 {
     struct machine *m = pick_machine();
     const uint16_t added = line_new(LINE_GOOD, 0),
@@ -323,14 +323,14 @@ static void tell_of_a_power_cut(void)
     require_everywhere(AT_A, line, true);
 }
 
-static void tell_of_power_cuts_with_faults(void)
+static void story_of_power_cuts_with_faults(void)
 {
     sim.loses_unsynced_data = true;
-    tell_of_operations();
+    story_of_operations();
 }
 
 /* The daemon passes the correction, which says nothing about the typo. */
-static void tell_of_a_quick_correction(void)
+static void story_of_a_quick_correction(void)
 {
     struct machine *m = pick_machine();
     user_write(m, AT_A, 0, line_new(LINE_TYPO, 0));
@@ -342,7 +342,7 @@ static void tell_of_a_quick_correction(void)
 }
 
 /* The other files continue. */
-static void tell_of_a_slow_writer(void)
+static void story_of_a_slow_writer(void)
 {
     struct machine *m = pick_machine();
     for (size_t i = 0; i < 3; i++) {
@@ -356,7 +356,7 @@ static void tell_of_a_slow_writer(void)
     settle_in_agreement();
 }
 
-static void tell_of_a_silent_holder(void)
+static void story_of_a_silent_holder(void)
 {
     const uint16_t line = line_new(LINE_GOOD, 0);
     user_write(&sim.machines[0], AT_A, 0, line_new(LINE_GOOD, 0));
@@ -371,7 +371,7 @@ static void tell_of_a_silent_holder(void)
 }
 
 /* The shared file changes again before the command has replaced it. */
-static void tell_of_a_late_change(void)
+static void story_of_a_late_change(void)
 {
     struct machine *m = pick_machine();
     const uint16_t old = text_of(&m->files.at[AT_A].entry)->lines[0];
@@ -382,13 +382,13 @@ static void tell_of_a_late_change(void)
     user_write(&sim.machines[(m->index + 1) % MACHINES], AT_A, 0,
                line_new(LINE_GOOD, 0));
     simulate(pick_ms(6000));
-    user_order(m, ORDER_PUBLISH);
+    user_request(m, REQUEST_PUBLISH);
     settle();
     resolve();
 }
 
 /* That ledger knows nothing of the purge, and no base has moved since. */
-static void tell_of_an_old_ledger(void)
+static void story_of_an_old_ledger(void)
 {
     struct machine *m = pick_machine();
     scoped_buf old = {0};
@@ -409,7 +409,7 @@ static void tell_of_an_old_ledger(void)
     resolve();
 }
 
-static void tell_of_old_files_in_an_outage(void)
+static void story_of_old_files_in_an_outage(void)
 {
     struct machine *m = pick_machine();
     const struct tree old = m->files;
@@ -428,7 +428,7 @@ static void tell_of_old_files_in_an_outage(void)
 
 /* A playbook replaces a directory by a file, but one machine has missed that,
  * and has a file of its own there. */
-static void tell_of_an_occupied_directory(void)
+static void story_of_an_occupied_directory(void)
 {
     struct machine *m = &sim.machines[0], *other = &sim.machines[1];
     machine_connect(m, false);
@@ -443,7 +443,7 @@ static void tell_of_an_occupied_directory(void)
 }
 
 /* One machine removes a directory while another adds a file to it. */
-static void tell_of_a_contested_directory(void)
+static void story_of_a_contested_directory(void)
 {
     user_write(NULL, AT_D_X, 0, line_new(LINE_GOOD, 0));
     settle_in_agreement();
@@ -462,7 +462,7 @@ static void tell_of_a_contested_directory(void)
 }
 
 /* The only file that the backup lacks is one that a package has changed. */
-static void tell_of_a_restore_after_an_upgrade(void)
+static void story_of_a_restore_after_an_upgrade(void)
 {
     const struct cluster old = sim.cluster;
     const uint16_t line = line_new(LINE_PACKAGED, 0);
@@ -480,7 +480,7 @@ static void tell_of_a_restore_after_an_upgrade(void)
 /* --- restarts --- */
 
 /* One machine may be unable to claim. */
-static void tell_of_restarts(void)
+static void story_of_restarts(void)
 {
     struct machine *editor = pick(4) == 0 ? NULL : &sim.machines[pick(2)];
     const bool is_restricted = pick(3) == 0;
@@ -502,7 +502,7 @@ static void tell_of_restarts(void)
 }
 
 /* Two of the three machines have the same lane. */
-static void tell_of_restarts_in_a_large_fleet(void)
+static void story_of_restarts_in_a_large_fleet(void)
 {
     const uint16_t line = line_new(LINE_GOOD, 0);
     sim.restarts = true;
@@ -522,7 +522,7 @@ static void tell_of_restarts_in_a_large_fleet(void)
 
 /* The first machine to get a turn is cut off in it. A stopped service needs
  * none. */
-static void tell_of_a_silent_turn(void)
+static void story_of_a_silent_turn(void)
 {
     struct machine *silent = &sim.machines[0], *stopped = &sim.machines[1];
     struct machine *last = &sim.machines[2];
@@ -545,22 +545,22 @@ static void tell_of_a_silent_turn(void)
     settle_in_agreement();
 }
 
-static void tell_of_restarts_with_faults(void)
+static void story_of_restarts_with_faults(void)
 {
     sim.restarts = true;
-    tell_of_operations();
+    story_of_operations();
 }
 
-static void tell_of_restarts_on_a_standby(void)
+static void story_of_restarts_on_a_standby(void)
 {
     sim.restarts = true;
-    tell_of_a_standby();
+    story_of_a_standby();
 }
 
 /* --- a daemon's own writes --- */
 
 /* Users edit before and after them, and machines reboot. */
-static void tell_of_own_writes(void)
+static void story_of_own_writes(void)
 {
     uint16_t last = 0;
     sim.keeps_own_writes = true;
@@ -597,7 +597,7 @@ static void tell_of_own_writes(void)
 }
 
 /* The displaced file cannot simply return then. */
-static void tell_of_a_daemons_write_before_a_take_back(void)
+static void story_of_a_daemons_write_before_a_take_back(void)
 {
     const uint16_t typo = line_new(LINE_TYPO, 0);
     sim.keeps_own_writes = true;
@@ -617,10 +617,10 @@ static void tell_of_a_daemons_write_before_a_take_back(void)
     settle_in_agreement();
 }
 
-static void tell_of_own_writes_with_faults(void)
+static void story_of_own_writes_with_faults(void)
 {
     sim.keeps_own_writes = true;
-    tell_of_edits();
+    story_of_edits();
 }
 
 /* --- running --- */
@@ -650,14 +650,14 @@ static void begin(uint64_t seed, bool is_traced)
     sim.is_traced = is_traced;
 }
 
-static void run(void (*tell)(void), uint64_t usual)
+static void run(void (*story)(void), uint64_t usual)
 {
     const char *given = getenv("SHARE_SEEDS");
     const uint64_t count = given != NULL ? strtoull(given, NULL, 10) : usual;
     size_t failures = 0;
     for (uint64_t i = 0; i < count && failures < 10; i++) {
         begin(test_seed() + i, count == 1);
-        tell();
+        story();
         sim.is_traced = false;
         each_machine(m)
         {
@@ -675,185 +675,185 @@ static void run(void (*tell)(void), uint64_t usual)
 
 TEST(simulation, one_edit)
 {
-    run(tell_of_one_edit, 20);
+    run(story_of_one_edit, 20);
 }
 
 TEST(simulation, appends)
 {
-    run(tell_of_appends, 50);
+    run(story_of_appends, 50);
 }
 
 TEST(simulation, playbook)
 {
-    run(tell_of_a_playbook, 50);
+    run(story_of_a_playbook, 50);
 }
 
 TEST(simulation, typos)
 {
-    run(tell_of_typos, 30);
+    run(story_of_typos, 30);
 }
 
 TEST(simulation, line_for_one_machine)
 {
-    run(tell_of_a_line_for_one_machine, 10);
+    run(story_of_a_line_for_one_machine, 10);
 }
 
 TEST(simulation, packages)
 {
-    run(tell_of_packages, 10);
+    run(story_of_packages, 10);
 }
 
 TEST(simulation, removed_configuration)
 {
-    run(tell_of_a_removed_configuration, 10);
+    run(story_of_a_removed_configuration, 10);
 }
 
-TEST(simulation, restless_edits)
+TEST(simulation, continuous_edits)
 {
-    run(tell_of_restless_edits, 5);
+    run(story_of_continuous_edits, 5);
 }
 
 TEST(simulation, failed_correction)
 {
-    run(tell_of_a_failed_correction, 20);
+    run(story_of_a_failed_correction, 20);
 }
 
 TEST(simulation, held_file)
 {
-    run(tell_of_a_held_file, 10);
+    run(story_of_a_held_file, 10);
 }
 
 TEST(simulation, standby)
 {
-    run(tell_of_a_standby, 5);
+    run(story_of_a_standby, 5);
 }
 
 TEST(simulation, crash_in_a_trial)
 {
-    run(tell_of_a_crash_in_a_trial, 50);
+    run(story_of_a_crash_in_a_trial, 50);
 }
 
 TEST(simulation, crash_after_a_commit)
 {
-    run(tell_of_a_crash_after_a_commit, 5);
+    run(story_of_a_crash_after_a_commit, 5);
 }
 
 TEST(simulation, power_cut)
 {
-    run(tell_of_a_power_cut, 20);
+    run(story_of_a_power_cut, 20);
 }
 
 TEST(simulation, power_cuts_with_faults)
 {
-    run(tell_of_power_cuts_with_faults, 50);
+    run(story_of_power_cuts_with_faults, 50);
 }
 
 TEST(simulation, old_ledger)
 {
-    run(tell_of_an_old_ledger, 5);
+    run(story_of_an_old_ledger, 5);
 }
 
 TEST(simulation, old_files_in_an_outage)
 {
-    run(tell_of_old_files_in_an_outage, 5);
+    run(story_of_old_files_in_an_outage, 5);
 }
 
 TEST(simulation, occupied_directory)
 {
-    run(tell_of_an_occupied_directory, 5);
+    run(story_of_an_occupied_directory, 5);
 }
 
 TEST(simulation, contested_directory)
 {
-    run(tell_of_a_contested_directory, 5);
+    run(story_of_a_contested_directory, 5);
 }
 
 TEST(simulation, quick_correction)
 {
-    run(tell_of_a_quick_correction, 20);
+    run(story_of_a_quick_correction, 20);
 }
 
 TEST(simulation, slow_writer)
 {
-    run(tell_of_a_slow_writer, 10);
+    run(story_of_a_slow_writer, 10);
 }
 
 TEST(simulation, silent_holder)
 {
-    run(tell_of_a_silent_holder, 5);
+    run(story_of_a_silent_holder, 5);
 }
 
 TEST(simulation, late_change)
 {
-    run(tell_of_a_late_change, 10);
+    run(story_of_a_late_change, 10);
 }
 
 TEST(simulation, restore_after_an_upgrade)
 {
-    run(tell_of_a_restore_after_an_upgrade, 5);
+    run(story_of_a_restore_after_an_upgrade, 5);
 }
 
 TEST(simulation, restarts)
 {
-    run(tell_of_restarts, 50);
+    run(story_of_restarts, 50);
 }
 
 TEST(simulation, restarts_in_a_large_fleet)
 {
-    run(tell_of_restarts_in_a_large_fleet, 10);
+    run(story_of_restarts_in_a_large_fleet, 10);
 }
 
 TEST(simulation, silent_turn)
 {
-    run(tell_of_a_silent_turn, 5);
+    run(story_of_a_silent_turn, 5);
 }
 
 TEST(simulation, restarts_with_faults)
 {
-    run(tell_of_restarts_with_faults, 50);
+    run(story_of_restarts_with_faults, 50);
 }
 
 TEST(simulation, restarts_on_a_standby)
 {
-    run(tell_of_restarts_on_a_standby, 5);
+    run(story_of_restarts_on_a_standby, 5);
 }
 
 TEST(simulation, own_writes)
 {
-    run(tell_of_own_writes, 20);
+    run(story_of_own_writes, 20);
 }
 
 TEST(simulation, own_writes_before_a_take_back)
 {
-    run(tell_of_a_daemons_write_before_a_take_back, 20);
+    run(story_of_a_daemons_write_before_a_take_back, 20);
 }
 
 TEST(simulation, own_writes_with_faults)
 {
-    run(tell_of_own_writes_with_faults, 50);
+    run(story_of_own_writes_with_faults, 50);
 }
 
 TEST(simulation, appends_with_faults)
 {
-    run(tell_of_appends_with_faults, 50);
+    run(story_of_appends_with_faults, 50);
 }
 
 TEST(simulation, edits)
 {
-    run(tell_of_edits, 100);
+    run(story_of_edits, 100);
 }
 
 TEST(simulation, operations)
 {
-    run(tell_of_operations, 100);
+    run(story_of_operations, 100);
 }
 
 TEST(simulation, restores)
 {
-    run(tell_of_restores, 100);
+    run(story_of_restores, 100);
 }
 
 TEST(simulation, restricted_machines)
 {
-    run(tell_of_restricted_machines, 50);
+    run(story_of_restricted_machines, 50);
 }

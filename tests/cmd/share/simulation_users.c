@@ -244,12 +244,13 @@ void user_close(struct machine *m)
     }
 }
 
-void user_order(struct machine *m, enum share_order order)
+void user_request(struct machine *m, enum share_request request)
 {
-    if (!m->is_spared && (m->right != CLAIM_DENIED || order == ORDER_RESET)) {
-        trace(m, "gets %s", order == ORDER_RESET ? "--reset" : "--publish");
-        m->world.memory.order = order;
-        sim.has_orders = true;
+    if (!m->is_spared &&
+        (m->right != CLAIM_DENIED || request == REQUEST_RESET)) {
+        trace(m, "gets %s", request == REQUEST_RESET ? "--reset" : "--publish");
+        m->world.memory.request = request;
+        sim.has_requests = true;
         machine_wake(m);
     }
 }

@@ -439,7 +439,8 @@ static bool are_versions_equal(const struct versions *a,
            memcmp(a->all, b->all, a->count * sizeof *a->all) == 0;
 }
 
-static void tell(struct share_world *w, const struct machine_record *record)
+static void store_record(struct share_world *w,
+                         const struct machine_record *record)
 {
     static const struct machine_record none;
     struct machine *m = machine_of(w);
@@ -449,7 +450,7 @@ static void tell(struct share_world *w, const struct machine_record *record)
                          are_versions_equal(&old->failed, &record->failed) &&
                          are_versions_equal(&old->packaged, &record->packaged);
     if (!is_same && m->right == CLAIM_ALLOWED && remote_step(m)) {
-        trace(m, "tells of %zu failed and %zu packaged files",
+        trace(m, "records %zu failed and %zu packaged files",
               record->failed.count, record->packaged.count);
         require(!sim.cluster.is_standby, "a standby gets a record");
         *old = *record;
@@ -465,7 +466,7 @@ static void require_publishable(const struct machine *m, const struct step *s)
     for (size_t i = 0; i < t->count; i++) {
         require(sim.lines[t->lines[i]].kind != LINE_PARTIAL,
                 "machine %zu publishes an open file", m->index);
-        require(sim.lines[t->lines[i]].kind != LINE_OWN || sim.has_orders,
+        require(sim.lines[t->lines[i]].kind != LINE_OWN || sim.has_requests,
                 "machine %zu publishes its daemon's line", m->index);
     }
     if (!m->was_off) {
@@ -522,7 +523,7 @@ static void start_process(struct machine *m)
         .load = load,
         .claim = claim,
         .release = release,
-        .tell = tell,
+        .store_record = store_record,
         .publish = publish,
         .ledger = {.roots = {{"/etc/app", "/cluster/etc/app"},
                              {"/etc/app.conf", "/cluster/etc/app.conf"}},
