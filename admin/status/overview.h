@@ -71,6 +71,9 @@ struct problem {
     enum severity severity;
     const char *code, *text;
     const char *fix; /* "" for a note that only says what was not checked */
+    /* If set, the other machines' reports of this code for that service repeat
+     * this problem, and are left out. */
+    const char *service;
 };
 
 enum cluster_state {
@@ -144,9 +147,10 @@ enum cluster_state overview_count_voters(struct overview *o, bool has_leader);
 void overview_clear_totals(struct overview *o);
 /* Derives the totals and the problems. overview_collect() calls it. */
 void overview_diagnose(struct overview *o);
-/* `format` gives the problem's text, a newline, and its fix. */
-void overview_add_problem(struct overview *o, enum severity severity,
-                          const char *code, const char *format, ...)
+/* `format` gives the problem's text, a newline, and its fix. The result is
+ * valid until the next call. */
+struct problem *overview_add_problem(struct overview *o, enum severity severity,
+                                     const char *code, const char *format, ...)
     __attribute__((format(printf, 4, 5)));
 enum severity overview_severity(const struct overview *o);
 /* Formats a duration, such as "5 min". Returns `ret`. */

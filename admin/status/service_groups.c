@@ -177,15 +177,13 @@ static const char *noun_of(const char *kind)
 static bool is_known(const struct overview *o, const struct service_row *row,
                      const struct buf *subject)
 {
-    scoped_buf held = {0};
     bool is_found = false;
-    buf_printf(&held, " service %s is held back", row->name);
     for (size_t i = 0; i < o->problems_count; i++) {
         const struct problem *p = &o->problems[i];
         is_found |= strcmp(p->code, "elected_service_failed") == 0 &&
                     bytes_starts_with(bytes_of(p->text), buf_bytes(subject));
-        is_found |= strcmp(p->code, row->code) == 0 &&
-                    strstr(p->text, buf_text(&held)) != NULL;
+        is_found |= strcmp(p->code, row->code) == 0 && p->service != NULL &&
+                    strcmp(p->service, row->name) == 0;
     }
     return is_found;
 }

@@ -4,6 +4,7 @@
 #include <fcntl.h>
 
 #include "cmd/share/cluster/change_log.h"
+#include "cmd/share/rules/ignore.h"
 #include "lib/base/dir.h"
 #include "lib/base/safe_path.h"
 #include "lib/base/text.h"
@@ -42,7 +43,7 @@ static void add_path(struct source_list *to, size_t root, const char *rest,
         buf_append(&key, (struct bytes){(const uint8_t *)rest, size + 1});
         const char *name = buf_text(&key) + start;
         if ((size <= 2 && strspn(name, ".") == size) || size > NAME_MAX ||
-            depth + 1 >= SIDE_DEPTH_MAX || name_is_scratch(name)) {
+            depth + 1 >= SIDE_DEPTH_MAX || ignore_is_scratch(name)) {
             return;
         }
         rest += size + 1;
@@ -90,7 +91,7 @@ static int walk(struct place at, struct buf *key, int depth,
     dir_each (name, &dir) {
         buf_printf(key, "/%s", name);
         if (error == 0 && depth + 1 < SIDE_DEPTH_MAX &&
-            !name_is_scratch(name)) {
+            !ignore_is_scratch(name)) {
             error = walk((struct place){dir.fd, name}, key, depth + 1, to);
         }
         key->size = size;

@@ -9,6 +9,7 @@
 #include "cmd/local/local_machine.h"
 #include "cmd/share/command/existing.h"
 #include "cmd/share/commands.h"
+#include "cmd/share/local/journal.h"
 #include "cmd/share/local/packages.h"
 #include "cmd/share/local/roots.h"
 #include "cmd/share/state.h"

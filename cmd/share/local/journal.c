@@ -1,6 +1,4 @@
-/* Makes an installation of shared files atomic for a service that starts after
- * a crash. The journal lists the steps, and exists exactly while they are to be
- * taken back. */
+#include "cmd/share/local/journal.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -8,7 +6,6 @@
 #include <unistd.h>
 
 #include "cmd/share/files/stage.h"
-#include "cmd/share/local/records.h"
 #include "cmd/share/rules/ledger_codec.h"
 #include "lib/base/file.h"
 

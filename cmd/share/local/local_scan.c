@@ -8,6 +8,7 @@
 
 #include "cmd/common/job.h"
 #include "cmd/share/local/authors.h"
+#include "cmd/share/rules/ignore.h"
 #include "lib/base/clock.h"
 #include "lib/base/dir.h"
 #include "lib/base/safe_path.h"
@@ -69,8 +70,8 @@ static bool matters(const struct local_scan *s, const struct inotify_event *e)
         return is_outer ? is_named || has_moved : (e->mask & IN_IGNORED) == 0;
     }
     buf_printf(&key, "A//%s", e->name); /* it matches only by its last name */
-    return !name_is_scratch(e->name) &&
-           !ledger_ignores(s->side.ledger, buf_text(&key));
+    return !ignore_is_scratch(e->name) &&
+           !ignore_matches(s->side.ledger, buf_text(&key));
 }
 
 void local_scan_take_events(struct local_scan *s)
@@ -222,8 +223,8 @@ static int visit_entries(struct walk *w, int fd, int depth)
     dir_each (name, &dir) {
         buf_printf(&w->key, "/%s", name);
         const bool is_own =
-            name_is_scratch(name) ||
-            ledger_ignores(w->scan->side.ledger, buf_text(&w->key));
+            ignore_is_scratch(name) ||
+            ignore_matches(w->scan->side.ledger, buf_text(&w->key));
         const int error =
             is_own ? 0 : visit(w, (struct place){dir.fd, name}, depth + 1);
         if (error != 0) {

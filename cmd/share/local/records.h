@@ -48,13 +48,4 @@ enum status records_save(struct records *r, const struct ledger *l,
 /* For facts.serial. */
 uint64_t records_serial(const struct records *r);
 
-/* --- installations (journal.c) --- */
-
-enum status journal_install(struct records *r, const struct side *local,
-                            struct steps *steps, struct fault *reterr) MUST_USE;
-enum status journal_commit(struct records *r, struct fault *reterr) MUST_USE;
-/* Takes back an unfinished installation. If another process is making it, this
- * waits for its end. */
-enum status journal_take_back(struct records *r, struct fault *reterr) MUST_USE;
-
 #endif

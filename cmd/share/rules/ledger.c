@@ -1,13 +1,10 @@
 #include "cmd/share/rules/ledger.h"
 
-#include <fnmatch.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 
-#include "cmd/common/editor_files.h"
 #include "lib/base/must.h"
 #include "lib/base/text.h"
-#include "lib/pki/records.h"
 
 bool versions_have(const struct versions *v, uint64_t fingerprint)
 {
@@ -44,41 +41,6 @@ bool key_is_valid(const struct ledger *l, const char *key)
         key += size;
     }
     return *key == '\0';
-}
-
-bool name_is_scratch(const char *name)
-{
-    /* vim tests whether it can create a file with the name 4913. The mount
-     * gives the last few names a special meaning. */
-    static const char *const patterns[] = {
-        ".git",     ".keelfs",   "4913", ".ansible_tmp*", "*.dpkg-*", "*.ucf-*",
-        "*.rpmnew", "*.rpmsave", "%",    "%[=+]*",        "%value",   "%new",
-        "%2E",      "%2E%2E",    "%root"};
-    bool is_scratch = editor_files_match(name);
-    for (size_t i = 0; i < count_of(patterns) && !is_scratch; i++) {
-        is_scratch = fnmatch(patterns[i], name, 0) == 0;
-    }
-    return is_scratch;
-}
-
-bool ledger_ignores(const struct ledger *l, const char *key)
-{
-    const char *slash = strrchr(key, '/');
-    scoped_buf path = {0};
-    bool is_ignored = false;
-    if (slash == NULL) {
-        return false;
-    }
-    registry_each (pattern, &l->ignore) {
-        if (pattern[0] == '/' && path.size == 0) {
-            ledger_put_path(l, key, false, &path);
-        }
-        is_ignored |= pattern[0] == '/'
-                          ? fnmatch(pattern, buf_text(&path), 0) == 0
-                          : fnmatch(pattern, slash + 1, 0) == 0 ||
-                                fnmatch(pattern, key_rest(key), 0) == 0;
-    }
-    return is_ignored;
 }
 
 void ledger_put_path(const struct ledger *l, const char *key, bool is_source,

@@ -193,9 +193,6 @@ static inline const char *key_rest(const char *key)
 
 /* Whether the key has a root of the ledger, and no empty name, "." or "..". */
 bool key_is_valid(const struct ledger *l, const char *key);
-/* Whether editors, package managers or keelfs use this name for their own
- * files. Such files are never shared. */
-bool name_is_scratch(const char *name);
 
 /* Returns the path's record, which is created if necessary. */
 struct share_path *ledger_get(struct ledger *l, const char *key);
@@ -205,8 +202,6 @@ struct share_path *ledger_parent(struct ledger *l, const struct share_path *p);
 /* Returns the path after `p` below that directory, or with NULL the first. */
 struct share_path *ledger_next_below(const struct ledger *l, const char *key,
                                      const struct share_path *p);
-/* Whether a pattern matches the path below its root, or its last name. */
-bool ledger_ignores(const struct ledger *l, const char *key);
 /* Appends the absolute path on this machine, or on the mount. */
 void ledger_put_path(const struct ledger *l, const char *key, bool is_source,
                      struct buf *to);

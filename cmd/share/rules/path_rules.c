@@ -1,5 +1,6 @@
 #include "cmd/share/rules/path_rules.h"
 
+#include "cmd/share/rules/ignore.h"
 #include "cmd/share/rules/own_writes.h"
 
 static bool has_local_change(const struct share_path *p)
@@ -36,7 +37,7 @@ void paths_observe(struct ledger *l)
     ledger_each(p, l)
     {
         const struct share_path *parent = ledger_parent(l, p);
-        const bool is_own = p->is_foreign || ledger_ignores(l, p->key) ||
+        const bool is_own = p->is_foreign || ignore_matches(l, p->key) ||
                             (parent != NULL && parent->state == PATH_OWN);
         p->state = is_own ? PATH_OWN : PATH_EQUAL;
         if (is_own) {

@@ -14,17 +14,19 @@
 #include "cmd/share/cluster/summary.h"
 #include "cmd/share/files/stage.h"
 #include "cmd/share/local/authors.h"
+#include "cmd/share/local/journal.h"
 #include "cmd/share/local/local_sync.h"
 #include "cmd/share/local/roots.h"
 #include "cmd/share/rules/own_writes.h"
 #include "cmd/share/service/check.h"
 #include "cmd/share/state.h"
-#include "cmd/share/unit/warnings.h"
 #include "lib/base/clock.h"
 #include "lib/base/file.h"
+#include "lib/base/quote.h"
 #include "lib/base/text.h"
 
 #define JITTER_NS  (500 * MS_NS)
+#define LOGGED_MAX 20               /* steps of one change */
 #define REFUSED_NS (30 * SECOND_NS) /* until a refused write is repeated */
 
 static struct runner *runner_of(struct share_world *w)
@@ -347,6 +349,29 @@ static bool keep_copies(struct runner *r, const struct side *s,
         ctl_note("saving the files that are replaced in %s", choose_copies(r));
     }
     return succeeds(r, stage_keep_copies(s, steps, r->copies, &why), &why);
+}
+
+/* A merge is a version that nobody has written, so each one is named. */
+static void log_steps(struct ledger *l, const char *verb,
+                      const struct steps *steps)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < steps->count; i++) {
+        const struct step *s = &steps->all[i];
+        const bool is_merged = ledger_get(l, s->key)->state == PATH_MERGED;
+        scoped_buf path = {0}, shown = {0};
+        if (s->result == STEP_DONE && (is_merged || count++ < LOGGED_MAX)) {
+            ledger_put_path(l, s->key, false, &path);
+            quote_put(&shown, buf_bytes(&path), QUOTE_LINE);
+            ctl_note("%s %s%s%s", verb,
+                     s->to.kind == ENTRY_NONE ? "the removal of " : "",
+                     is_merged ? "a merge of two edits of " : "",
+                     buf_text(&shown));
+        }
+    }
+    if (count > LOGGED_MAX) {
+        ctl_note("%s %zu more paths", verb, count - LOGGED_MAX);
+    }
 }
 
 static bool install(struct share_world *w, struct steps *steps)

@@ -6,15 +6,12 @@
 #include <stdlib.h>
 
 #include "cmd/common/job.h"
-#include "cmd/ctl/message.h"
 #include "cmd/share/files/stage.h"
 #include "cmd/share/state.h"
 #include "lib/base/mount_table.h"
 #include "lib/base/quote.h"
 #include "lib/base/safe_path.h"
 #include "lib/base/text.h"
-
-#define LOGGED_MAX 20
 
 /* The parts that most texts need. */
 struct phrases {
@@ -440,28 +437,4 @@ void warnings_of_mounts(const struct runner *r, struct buf *to)
     }
     globfree(&tables);
     arena_fini(&p.arena);
-}
-
-/* --- the log --- */
-
-/* A merge is a version that nobody has written, so each one is named. */
-void log_steps(struct ledger *l, const char *verb, const struct steps *steps)
-{
-    size_t count = 0;
-    for (size_t i = 0; i < steps->count; i++) {
-        const struct step *s = &steps->all[i];
-        const bool is_merged = ledger_get(l, s->key)->state == PATH_MERGED;
-        scoped_buf path = {0}, shown = {0};
-        if (s->result == STEP_DONE && (is_merged || count++ < LOGGED_MAX)) {
-            ledger_put_path(l, s->key, false, &path);
-            quote_put(&shown, buf_bytes(&path), QUOTE_LINE);
-            ctl_note("%s %s%s%s", verb,
-                     s->to.kind == ENTRY_NONE ? "the removal of " : "",
-                     is_merged ? "a merge of two edits of " : "",
-                     buf_text(&shown));
-        }
-    }
-    if (count > LOGGED_MAX) {
-        ctl_note("%s %zu more paths", verb, count - LOGGED_MAX);
-    }
 }

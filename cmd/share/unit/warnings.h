@@ -14,7 +14,4 @@ void warnings_of_stall(const struct runner *r, const char *cause,
  * since. It reads the mount tables of all processes. */
 void warnings_of_mounts(const struct runner *r, struct buf *to);
 
-/* Logs the steps that were carried out. */
-void log_steps(struct ledger *l, const char *verb, const struct steps *steps);
-
 #endif

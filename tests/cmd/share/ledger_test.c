@@ -1,5 +1,6 @@
 #include "cmd/share/rules/ledger.h"
 
+#include "cmd/share/rules/ignore.h"
 #include "cmd/share/rules/ledger_codec.h"
 #include "tests/support/test.h"
 
@@ -192,9 +193,9 @@ TEST(ledger, no_key_leaves_its_root)
 
 TEST(ledger, files_of_editors_and_packages_are_scratch)
 {
-    EXPECT(name_is_scratch(".a.conf.swp") && name_is_scratch("a.conf~"));
-    EXPECT(name_is_scratch("a.conf.dpkg-new") && name_is_scratch(".git"));
-    EXPECT(!name_is_scratch("a.conf") && !name_is_scratch(".htaccess"));
+    EXPECT(ignore_is_scratch(".a.conf.swp") && ignore_is_scratch("a.conf~"));
+    EXPECT(ignore_is_scratch("a.conf.dpkg-new") && ignore_is_scratch(".git"));
+    EXPECT(!ignore_is_scratch("a.conf") && !ignore_is_scratch(".htaccess"));
 }
 
 /* Stored verdicts have it, and other releases compare it with theirs. 0.11.0
