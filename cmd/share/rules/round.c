@@ -163,7 +163,6 @@ static enum phase phase_claim(struct round *r)
     struct share_world *w = r->world;
     const bool claims = r->plan->claims != CLAIMS_NOTHING;
     must(r->plan->loads != LOADS_NOTHING || r->plan->publishes);
-    must(!claims || !r->decision->may_be_standby);
     r->last = next_claim(r);
     const enum claim_result claim = claims ? w->claim(w, &r->last) : CLAIM_WON;
     r->result = claim == CLAIM_LOST ? ROUND_FAILED : ROUND_WORKED;
@@ -263,7 +262,6 @@ static enum outcome load(struct round *r)
 
 static enum phase phase_load(struct round *r)
 {
-    must(r->ledger->needs_reload);
     r->outcome = load(r);
     return outcome_is_bad(r->outcome) ? PHASE_TAKE_BACK : PHASE_COMMIT;
 }
