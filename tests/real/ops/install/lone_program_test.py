@@ -68,7 +68,8 @@ def an_upgrade_replaces_only_what_keelfs_wrote(_):
     expect((root / "opt/bin/keelfs").stat().st_size > 1 << 20, "the program is not replaced")
     unit = m.read("etc/systemd/system/keelfs.service")
     expect("ExecStart=/opt/bin/keelfs server" in unit, unit)
-    units = [path.name.removesuffix(".in") for path in SOURCE.glob("packaging/keelfs*") if path.suffix in (".in", ".timer")]
+    units = [path.name.removesuffix(".in") for path in pathlib.Path(ROOT).glob("packaging/keelfs*")
+             if path.suffix in (".in", ".timer")]
     expect_equal([name for name in units if not (root / "etc/systemd/system" / name).exists()], [], "the missing units")
     before = files_below(root)
     expect("up to date" in m.run("install"), "the second run reports a change")
