@@ -15,7 +15,7 @@ static const struct failure {
                 {"shared_service_failed", "has failed", "restart"},
                 {"reload_failed", "has failed to reload", "reload-or-restart"},
                 {"share_not_started", "is not shared", "restart"},
-                {"share_waiting", "lacks its shared directory", NULL},
+                {"share_waiting", "waits for its shared files", NULL},
                 {"share_held_back", "has a change held back", NULL},
                 {"share_conflict", "has a file in conflict", NULL},
                 {"share_lost_track", "has lost track of its files", NULL},

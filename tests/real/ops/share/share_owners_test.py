@@ -71,6 +71,7 @@ def a_conversion_changes_nothing_on_its_own_machine(base):
             expect_equal({found[:2] for found in survey(two.app).values()},
                          {(0, 0), (4242, 4242), (id_there, id_there)}, "the other machine's owners")
             expect_equal([call(two, "of", two.app + path) for path in ("", "/empty")], [form] * 2)
+            expect_equal(os.getxattr(one.app, MARK), form.encode(), "the mark, which outlasts a change of the default")
             expect_equal(call(one, "preview", one.app, form), "0\n", "what is left")
 
 

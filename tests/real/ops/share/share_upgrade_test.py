@@ -154,5 +154,18 @@ def a_bind_mount_stays_beside_an_old_mount_and_a_typo_brings_no_old_files_back(b
         expect_upgraded(ms)
 
 
+@test(limit=900, soak=release.IN_SOAK)
+def a_service_that_keelfs_waits_for_starts_at_once_and_is_reloaded_later(base):
+    with unjoined(1, release.build("0.11.0")) as ms:
+        m, = ms
+        m.put("/etc/systemd/system/app.service.d/early.conf", "[Unit]\nDefaultDependencies=no\nBefore=keelfs.service\n")
+        form_cluster(base, ms, 1, "systemctl daemon-reload && keelfs share app --yes")
+        m.say("systemctl stop keelfs-share@app keelfs && /root/keelfs install")
+        m.power_cycle()
+        runs(m, "shared")
+        expect_equal(loads(m), ["local", "shared"], "the loads after the boot")
+        expect_upgraded(ms)
+
+
 if __name__ == "__main__":
     tap.main(__doc__, lambda options: rig.NoNode())

@@ -83,7 +83,7 @@ TABLE = [
     ("share@well", SHARING, {}, "running", None),
     ("share@halted", INACTIVE, CRASHED, "stopped", None),
     ("share@broken", RETRYING, {}, "failing", "share_not_started"),
-    ("share@removed", {"StatusText": "Waiting for /cluster/etc/app"}, {}, "failing", "share_waiting"),
+    ("share@outdated", {"StatusText": "Waiting for /cluster/etc/app"}, {}, "failing", "share_waiting"),
     ("share@typo", SHARING, {"ReloadResult": "exit-code"}, "failing", "reload_failed"),
     ("share@script", SHARING, {"ExecStart": "{ path=sh ; argv[]=sh -c a\n\nType=oneshot\n ; ignore_errors=no }", **CRASHED},
      "failing", "shared_service_failed"),
@@ -183,8 +183,8 @@ def each_unit_is_listed_and_only_faults_are_warnings(_):
     (root / "gone").rename(root / "units")
     m.stop()
     outage = m.run("status", "-w", "json", status=2)
-    for advice in "keelfs undo /cluster/etc/app", "reenable", "check its credentials":
-        expect(advice in json.dumps(status) and advice not in outage, "%s: %s" % (advice, outage))
+    advice = "check its credentials"
+    expect(advice in json.dumps(status) and advice not in outage, "%s: %s" % (advice, outage))
     # This machine cannot tell an outage from its own firewall.
     fixes = [p["fix"] for p in json.loads(outage)["problems"] if "isolated" in p["text"]]
     expect_equal(fixes, ["solve the critical problem first"])
