@@ -6,11 +6,18 @@
 
 /* --- UTF-8 --- */
 
+static size_t character_size(struct bytes text, size_t at)
+{
+    return text.data[at] < 0x80
+               ? 1
+               : text_character(text.data + at, text.size - at);
+}
+
 bool utf8_is_valid(struct bytes b)
 {
     size_t at = 0;
     while (at < b.size) {
-        const size_t size = text_character(b.data + at, b.size - at);
+        const size_t size = character_size(b, at);
         if (size == 0) {
             return false;
         }
@@ -21,30 +28,63 @@ bool utf8_is_valid(struct bytes b)
 
 /* --- writing JSON strings --- */
 
+#define ESCAPE_SIZE 6 /* of \u0000 */
+
+/* Writes the escape of a control character, a quote or the like, and returns
+ * its end. */
+static uint8_t *put_escape(uint8_t *out, unsigned code)
+{
+    static const char hex[] = "0123456789abcdef";
+    *out++ = '\\';
+    if (code == '"' || code == '\\' || code == '\n') {
+        *out++ = code == '\n' ? 'n' : (uint8_t)code;
+        return out;
+    }
+    *out++ = 'u';
+    *out++ = (uint8_t)hex[code >> 12];
+    *out++ = (uint8_t)hex[code >> 8 & 15];
+    *out++ = (uint8_t)hex[code >> 4 & 15];
+    *out++ = (uint8_t)hex[code & 15];
+    return out;
+}
+
+static void put_characters(struct buf *to, struct bytes text, bool go)
+{
+    /* Room for the worst case is reserved for this many bytes at a time. */
+    const size_t stretch_max = 1024;
+    for (size_t i = 0; i < text.size;) {
+        const size_t end =
+            text.size - i < stretch_max ? text.size : i + stretch_max;
+        uint8_t *const begin = buf_reserve(to, (end - i) * ESCAPE_SIZE);
+        uint8_t *out = begin;
+        while (i < end) {
+            const uint8_t c = text.data[i];
+            size_t size = character_size(text, i);
+            const bool special =
+                go ? c == '<' || c == '>' || c == '&' : c == 0x7f;
+            if (size == 0 || c < 0x20 || c == '"' || c == '\\' || special) {
+                out = put_escape(out, size > 0 ? c : 0xfffdU);
+                i++;
+                continue;
+            }
+            while (size-- > 0) {
+                *out++ = text.data[i++];
+            }
+        }
+        (void)buf_extend(to, (size_t)(out - begin));
+    }
+}
+
 static void put_text(struct buf *to, struct bytes text, bool go)
 {
     buf_append_byte(to, '"');
-    /* The start of the current run of bytes that need no escaping and are not
-     * appended yet. */
-    size_t plain = 0;
-    for (size_t i = 0, size; i < text.size; i += size) {
-        const uint8_t c = text.data[i];
-        size = text_character(text.data + i, text.size - i);
-        const bool special = go ? c == '<' || c == '>' || c == '&' : c == 0x7f;
-        if (size > 0 && c >= 0x20 && c != '"' && c != '\\' && !special) {
-            continue;
-        }
-        buf_append(to, (struct bytes){text.data + plain, i - plain});
-        if (c == '"' || c == '\\' || c == '\n') {
-            buf_printf(to, "\\%c", c == '\n' ? 'n' : c);
-        } else {
-            buf_printf(to, "\\u%04x", size > 0 ? c : 0xfffdu);
-        }
-        size = 1;
-        plain = i + 1;
-    }
-    buf_append(to, bytes_after(text, plain));
+    put_characters(to, text, go);
     buf_append_byte(to, '"');
+}
+
+void json_put_characters(struct buf *to, struct bytes text)
+{
+    put_characters(to, text, false);
 }
 
 void json_put_text(struct buf *to, struct bytes text)

@@ -11,6 +11,8 @@ bool utf8_is_valid(struct bytes b);
 /* Appends the bytes as a string in quotes.  As in Go, each byte that is not
  * part of well-formed UTF-8 becomes U+FFFD. */
 void json_put_text(struct buf *to, struct bytes text);
+/* The same without the quotes, for a string that is written in parts. */
+void json_put_characters(struct buf *to, struct bytes text);
 /* Like json_put_text(), with Go's escaping: <, > and & are escaped, and DEL is
  * not. */
 void json_put_go_text(struct buf *to, struct bytes text);

@@ -13,6 +13,28 @@
 
 /* --- writing numbers --- */
 
+/* A response can have millions of numbers, and printf is slow. */
+static void write_decimal(struct buf *to, uint64_t value, bool is_negative,
+                          bool is_quoted)
+{
+    uint8_t text[sizeof "\"-18446744073709551615\""];
+    uint8_t *const end = text + sizeof text;
+    uint8_t *at = end - is_quoted;
+    end[-1] = '"';
+    value = is_negative ? 0 - value : value;
+    do {
+        *--at = (uint8_t)('0' + value % 10);
+        value /= 10;
+    } while (value > 0);
+    if (is_negative) {
+        *--at = '-';
+    }
+    if (is_quoted) {
+        *--at = '"';
+    }
+    buf_append(to, (struct bytes){at, (size_t)(end - at)});
+}
+
 static void write_number(struct buf *to, enum json_dialect dialect,
                          const ProtobufCFieldDescriptor *f, uint64_t value)
 {
@@ -38,10 +60,10 @@ static void write_number(struct buf *to, enum json_dialect dialect,
         buf_printf(to, "%" PRIu32, (uint32_t)value);
         break;
     case PROTOBUF_C_TYPE_INT64:
-        buf_printf(to, go ? "%" PRId64 : "\"%" PRId64 "\"", (int64_t)value);
+        write_decimal(to, value, (int64_t)value < 0, !go);
         break;
     case PROTOBUF_C_TYPE_UINT64:
-        buf_printf(to, go ? "%" PRIu64 : "\"%" PRIu64 "\"", value);
+        write_decimal(to, value, false, !go);
         break;
     default:
         must_not_reach("unexpected field type in a JSON response");
