@@ -200,29 +200,19 @@ void lease_complete(struct replica *r, struct question *q)
 {
     struct pending *p = question_call(q);
     struct kv_lease *lease = lease_of(p);
-    struct fault fault;
-    const bool with_keys = lease->op == KV_LEASE_TTL && lease->with_keys;
-    /* There may be more keys than when it was asked. */
-    enum status st = with_keys ? replica_allows_lease(r, lease) : ST_OK;
     lease->result = (struct kv_lease_result){
         .id = lease->id, .ttl_s = q->ttl_s, .granted_ttl_s = q->granted_ttl_s};
-    if (st == ST_OK && with_keys && q->granted_ttl_s > 0) {
-        struct store_lease stored = {.id = 0};
-        bool found;
-        store_results_clear(r->results);
-        st = store_lease(r->store, lease->id, &found, &stored, &fault);
-        lease->result.for_locks = stored.for_locks;
-        if (st == ST_OK) {
-            st = store_lease_keys(r->store, lease->id, r->results,
-                                  &lease->result.keys,
-                                  &lease->result.keys_count, &fault);
-        }
-        if (st != ST_OK) {
-            log_error("cannot read the keys of a lease: %s", fault.text);
-        }
+    const bool with_keys = lease->op == KV_LEASE_TTL && lease->with_keys;
+    if (with_keys && q->granted_ttl_s > 0) {
+        /* There may be many, so they are read in turn with the other reads. */
+        p->confirmed = true;
+        pending_set_fetched(&r->pending, p);
+        r->submitted = true;
+        return;
     }
     p->call->header = replica_header(r);
-    pending_done(&r->pending, p, st);
+    pending_done(&r->pending, p,
+                 with_keys ? replica_allows_lease(r, lease) : ST_OK);
 }
 
 /* --- lists --- */
@@ -301,6 +291,20 @@ static enum status gather(struct replica *r, struct listed **ret,
     return ST_OK;
 }
 
+static enum status list_keys(struct replica *r, struct kv_lease *lease,
+                             struct fault *reterr)
+{
+    struct store_lease stored = {.id = 0};
+    bool found;
+    const enum status st =
+        store_lease(r->store, lease->id, &found, &stored, reterr);
+    lease->result.for_locks = stored.for_locks;
+    return st != ST_OK ? st
+                       : store_lease_keys(r->store, lease->id, r->results,
+                                          &lease->result.keys,
+                                          &lease->result.keys_count, reterr);
+}
+
 enum status lease_list(struct replica *r, struct pending *p,
                        struct fault *reterr)
 {
@@ -308,10 +312,8 @@ enum status lease_list(struct replica *r, struct pending *p,
     struct kv_lease *lease = lease_of(p);
     struct listed *list;
     size_t count;
-    if (lease->serializable) {
-        return store_lease_keys(r->store, lease->id, r->results,
-                                &lease->result.keys, &lease->result.keys_count,
-                                reterr);
+    if (lease->op == KV_LEASE_TTL) {
+        return list_keys(r, lease, reterr);
     }
     enum status st = gather(r, &list, &count, reterr);
     if (st != ST_OK) {

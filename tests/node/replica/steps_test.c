@@ -80,6 +80,47 @@ TEST(steps, a_large_entry_holds_up_only_what_must_see_it)
     rig_end(&r);
 }
 
+static unsigned reads_done;
+
+static void count_read(struct kv_call *call)
+{
+    EXPECT_INT(call->status, ST_OK);
+    reads_done++;
+}
+
+/* Each transaction returns more than a turn can afford. */
+TEST(steps, many_large_reads_take_many_turns)
+{
+    static char value[60000];
+    struct rig r = {0};
+    struct rig_put put;
+    struct kv_op ops[2][40];
+    struct kv_txn reads[4];
+    memset(value, 'v', sizeof value - 1);
+    rig_start(&r);
+    rig_settle(&r);
+    rig_put(&r, &put, "/large", value);
+    rig_settle(&r);
+    for (size_t i = 0; i < count_of(ops[0]); i++) {
+        ops[0][i] = ops[1][i] = (struct kv_op){
+            .type = KV_OP_RANGE, .range.keys.key = bytes_of("/large")};
+        ops[1][i].range.serializable = true;
+    }
+    for (size_t i = 0; i < count_of(reads); i++) {
+        reads[i] = (struct kv_txn){
+            .call.done = count_read,
+            .spec = {.success = ops[i % 2], .success_count = count_of(ops[0])}};
+        kv_txn(r.kv, &reads[i]);
+    }
+    for (bool more = true; more;) {
+        const unsigned before = reads_done;
+        more = turn(&r);
+        EXPECT(reads_done - before <= 1);
+    }
+    EXPECT_INT(reads_done, count_of(reads));
+    rig_end(&r);
+}
+
 /* Danger: the log drops entries that Raft still considers unapplied, and the
  * next election aborts the process. */
 TEST(steps, raft_knows_what_is_applied_before_a_large_entry)
