@@ -262,6 +262,8 @@ void message_write_watch(struct buf *to, const struct kv_watch *watch,
     wire_add_number(to, EXTENSION_AUTHORS, watch->authors);
     wire_add_number(to, EXTENSION, 1);
     wire_add_number(to, EXTENSION_NO_VALUES, watch->no_values);
+    wire_add_number(to, EXTENSION_NO_LARGE_VALUES, watch->no_large_values);
+    wire_add_number(to, EXTENSION_SPLITS, watch->splits);
     wire_add_number(to, EXTENSION_FEED, is_feed);
     wire_add_number(to, EXTENSION_LOCKS, watch->with_locks);
     wire_end(to, mark);

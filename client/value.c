@@ -27,9 +27,20 @@ static void write_spec(struct buf *to, const struct kv_range_spec *spec)
     wire_add_bytes(to, EXTENSION_SCOPE_END, spec->lock_scope.end);
 }
 
+/* Whether one response has all of the part that the caller asks for. Otherwise
+ * the caller gets the whole value. */
+static bool is_one_part(const struct kv_range_spec *spec)
+{
+    return spec->value_max > 0 && spec->value_max <= EXTENSION_PART_MAX;
+}
+
 static void write_first(struct client_request *r, struct buf *to)
 {
-    write_spec(to, &range_of(r)->spec);
+    const struct kv_range_spec *spec = &range_of(r)->spec;
+    write_spec(to, spec);
+    if (is_one_part(spec)) {
+        wire_add_number(to, EXTENSION_OFFSET, spec->value_offset);
+    }
 }
 
 static uint64_t received(const struct kv_range_result *result)
@@ -96,7 +107,7 @@ static enum status read_first(struct client_request *r)
     struct kv_range_result *result = &range->result;
     const enum status st = message_read_part(&r->arena, buf_bytes(&r->reply),
                                              &range->spec, result);
-    if (st != ST_OK || result->items_count == 0) {
+    if (st != ST_OK || result->items_count == 0 || is_one_part(&range->spec)) {
         return st;
     }
     if (result->items[0].value_size > VALUE_SIZE_MAX ||

@@ -40,6 +40,9 @@ struct watch_entry {
     int64_t id;
     int64_t next;  /* the first revision not delivered; 0: what comes */
     bool from_now; /* and nothing has come */
+    /* With kv_watch.splits: how many events of revision `next` were delivered,
+     * and how many have come since the watch was last created. */
+    size_t delivered, arrived;
     enum status why;
     int64_t compact_revision;
     /* Of the feed; otherwise NULL. */
@@ -264,6 +267,7 @@ static void created(struct client *c, const struct message_watch *m)
     } else {
         e->id = m->id;
         e->state = ENTRY_ACTIVE;
+        e->arrived = 0;
         take_stamp(e, m);
         hmap_insert(&c->watches, &e->node, hash_u64((uint64_t)e->id));
         if (e->next == 0) {
@@ -381,10 +385,24 @@ static void take_events(struct watch_entry *e, const struct message_watch *m)
            m->events[skip].item.mod_revision < e->next) {
         skip++;
     }
+    while (skip < m->events_count && e->arrived < e->delivered &&
+           m->events[skip].item.mod_revision == e->next) {
+        e->arrived++;
+        skip++;
+    }
     if (skip == m->events_count) {
         return;
     }
-    e->next = m->events[m->events_count - 1].item.mod_revision + 1;
+    for (size_t i = skip; i < m->events_count; i++) {
+        const int64_t revision = m->events[i].item.mod_revision;
+        e->delivered = revision == e->next ? e->delivered + 1 : 1;
+        e->next = revision;
+    }
+    if (!kv_watch_is_midway(e->watch, m->events, m->events_count, m->header)) {
+        e->next++;
+        e->delivered = 0;
+    }
+    e->arrived = e->delivered;
     e->from_now = false;
     /* May free it. */
     e->watch->on_events(e->watch, m->events + skip, m->events_count - skip,

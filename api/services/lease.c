@@ -65,18 +65,24 @@ static void ttl_done(struct kv_call *call)
     wire_add_number(b, 2, (uint64_t)c->lease.id);
     wire_add_number(b, 3, (uint64_t)r->ttl_s);
     wire_add_number(b, 4, (uint64_t)r->granted_ttl_s);
-    for (size_t i = 0; i < r->keys_count; i++) {
+    const Etcdserverpb__LeaseTimeToLiveRequest *q = c->own;
+    const size_t count = q->keys_max > 0 && q->keys_max < r->keys_count
+                             ? (size_t)q->keys_max
+                             : r->keys_count;
+    for (size_t i = 0; i < count; i++) {
         wire_add_element(b, 5, r->keys[i]);
     }
+    wire_add_number(b, EXTENSION_KEYS_OMITTED, r->keys_count - count);
     wire_add_number(b, EXTENSION, r->for_locks);
     api_send_end(c);
 }
 
 void api_lease_ttl(struct api_call *c, struct bytes message)
 {
-    const Etcdserverpb__LeaseTimeToLiveRequest *q = api_unpack(
+    Etcdserverpb__LeaseTimeToLiveRequest *q = api_unpack(
         c, &etcdserverpb__lease_time_to_live_request__descriptor, message);
     if (q != NULL) {
+        c->own = q; /* the call frees it as its request */
         c->lease = (struct kv_lease){
             .op = KV_LEASE_TTL, .id = q->id, .with_keys = q->keys};
         api_submit_lease(c, ttl_done);

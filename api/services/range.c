@@ -475,6 +475,7 @@ void api_range(struct api_call *c, struct bytes message)
         api_scan(c, &first.asked, text);
         return;
     }
+    extension_read_part(message, &first.asked);
     extension_read_group(message, &first.asked);
     c->known_count = api_page_counts_find(c->api, &first.asked);
     first.asked.count_bounded |= c->known_count > 0;

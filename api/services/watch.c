@@ -82,7 +82,11 @@ static struct watcher *watcher_new(struct watch_stream *s,
     w->extended = q->extended;
     w->authors = q->authors;
     w->watch.no_values = q->no_values;
+    w->watch.no_large_values = q->no_large_values;
     w->watch.with_locks = q->with_locks;
+    /* A filter could drop the part that tells the client that a revision is
+     * complete. */
+    w->watch.splits = q->splits && q->n_filters == 0 && !q->feed;
     w->watch.last = q->n_filters == 0 ? q->last : 0; /* it counts all kinds */
     s->feed = q->feed ? w : s->feed;
     w->progress = w->progress_due = q->progress_notify;

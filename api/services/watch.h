@@ -44,7 +44,8 @@ struct watcher {
     struct watch_stream *stream;
     struct api_identity identity; /* who asked for it */
     int64_t id;
-    int64_t next_revision; /* first that was not sent */
+    int64_t next_revision;  /* first that was not sent */
+    uint64_t next_position; /* in that revision (kv_watch.position) */
     int64_t start_revision;
     bool parked;
     bool progress;     /* wants notices */

@@ -17,6 +17,7 @@ export const UNAUTHENTICATED = 16;
 export const KEYS_MAX = 64; // in one transaction
 export const REQUEST_BYTES = 1 << 20; // of the values in one, apart from the largest
 export const VALUE_MAX = 8 << 20; // bytes that the page can write (API_PAGE_VALUE_TEXT in api/internal.h)
+const PART_MAX = 1 << 20; // bytes of a value in one response
 const ALONE_MAX = 4; // reads
 const REPLY_MS = 60000; // until a response begins; its body may take any time
 const UPLOAD_RATE = 10; // bytes per ms, on the slowest link
@@ -226,9 +227,24 @@ export async function range(from, end, { signal, isSmall, ...options } = {}) {
 // One bounded step through a range, without values.  `next` is where to continue, or null at the end.
 export const scan = (from, end, options) => range(from, end, { scan: true, ...options });
 
-export const valueAt = async (key, revision = 0) => (await range(key, null, { revision })).keys[0] ?? null;
+// A large value comes in parts, so that the member can do other work in between.  Stock etcd sends all of it at once.
+export async function valueAt(key, revision = 0) {
+  const first = await range(key, null, { revision, value_max: PART_MAX });
+  const item = first.keys[0] ?? null;
+  while (item && item.value.length < item.size) {
+    const { keys: [part] } = await range(key, null,
+      { revision: revision || first.revision, value_max: PART_MAX, value_offset: item.value.length });
+    if (part?.revision !== item.revision || part.sum !== item.sum || part.value === "") {
+      throw new Error("The cluster was restored while the value was read. Retry.");
+    }
+    item.value = part.value.length === item.size ? part.value : item.value + part.value;
+  }
+  return item;
+}
+
 // Only the bytes of a key that exists.
-export const bytesAt = async (key, revision, isSmall) => (await range(key, null, { revision, isSmall })).keys[0].value;
+export const bytesAt = async (key, revision, isSmall) =>
+  (isSmall ? (await range(key, null, { revision, isSmall })).keys[0] : await valueAt(key, revision)).value;
 
 export const facts = async (key, revision = 0) =>
   (await range(key, null, { keys_only: true, revision, isSmall: true })).keys[0];
@@ -262,10 +278,27 @@ export function put(key, value, seen, attrs = null) {
 export const remove = (key, seen) =>
   change(key, seen, { request_delete_range: { key: encode(key) } });
 
+// A watch with `splits` sends a large revision in several responses.  This returns null until it has the last of them,
+// and then all as one.  `held` has the earlier ones, by watch.
+function joinRevision(held, response) {
+  const responses = [...held.get(response.watch_id) ?? [], response];
+  held.delete(response.watch_id);
+  if (!response.events) {
+    return response; // it ends the watch, if responses were held
+  }
+  if (Number(response.header.revision) < Number(response.events.at(-1).kv.mod_revision)) {
+    held.set(response.watch_id, responses);
+    return null;
+  }
+  const all = field => responses.flatMap(one => one[field] ?? []);
+  return { ...response, events: all("events"), extras: all("extras"), authors: all("authors") };
+}
+
 // Sends the requests on a stream, and yields its responses as they arrive.
 export async function* stream(path, requests, signal) {
   const response = await open(path, requests.map(r => JSON.stringify(r)).join("\n"), { signal, local: true, quiet: true });
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
+  const held = new Map();
   let parts = [];
   try {
     for (let read; !(read = await reader.read()).done;) {
@@ -276,7 +309,10 @@ export async function* stream(path, requests, signal) {
         if (message.error) {
           throw new Refused(messages[message.error.message] || message.error.message, message.error.grpc_code);
         }
-        yield message.result;
+        const result = joinRevision(held, message.result);
+        if (result) {
+          yield result;
+        }
       }
       parts.push(read.value.slice(at));
     }

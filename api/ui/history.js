@@ -12,7 +12,7 @@ const NO_OLDER = "No older revisions.";
 // The deletions of a key, newest first.  The progress response follows the last one.
 async function deletionsFrom(key, from) {
   const found = [];
-  const create = { key: encode(key), start_revision: from, filters: ["NOPUT"], extended: true, authors: true };
+  const create = { key: encode(key), start_revision: from, filters: ["NOPUT"], no_values: true, extended: true, authors: true };
   for await (const message of stream("watch", [{ create_request: create }, { progress_request: {} }])) {
     if (message.compact_revision) {
       return deletionsFrom(key, Number(message.compact_revision));

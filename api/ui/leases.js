@@ -7,24 +7,28 @@ import { hex } from "./health.js";
 
 const PAGE = 50;
 const KEYS_SHOWN = 5;
+const KEYS_READ = 200; // of one lease
 const CLAIMS_SHOWN = 20; // of one lock
 const CLAIMS_MAX = 2000;
 
 async function leasesFrom(ids, at) {
   const found = await Promise.all(ids.slice(at, at + PAGE).map(ID =>
-    call("lease/timetolive", { ID, keys: true }).catch(error => ({ ID, error }))));
-  return found.map(l => ({ id: l.ID, ttl: Number(l.TTL || 0), granted: Number(l.grantedTTL || 0), error: l.error, keys: (l.keys || []).map(decode) }))
+    call("lease/timetolive", { ID, keys: true, keys_max: KEYS_READ }).catch(error => ({ ID, error }))));
+  return found.map(l => ({ id: l.ID, ttl: Number(l.TTL || 0), granted: Number(l.grantedTTL || 0), error: l.error,
+    keys: (l.keys || []).map(decode), omitted: Number(l.keys_omitted || 0) }))
     .filter(l => l.error || l.ttl >= 0);
 }
 
 function leaseRow(lease) {
   const keys = lease.keys.filter(key => !key.startsWith(INTERNAL));
   const mount = keys.length < lease.keys.length;
+  // Lock records come before all other keys, so the omitted ones may be more of them.
+  const more = keys.length === 0 ? 0 : Math.max(0, keys.length - KEYS_SHOWN) + lease.omitted;
   return el("tr", {},
     el("th", { scope: "row" }, el("code", {}, hex(lease.id))),
     el("td", {}, lease.error ? lease.error.message : `${lease.ttl} s of ${lease.granted} s`),
     el("td", {}, keys.slice(0, KEYS_SHOWN).map(key => el("a.key", { href: linkTo(key) }, el("bdi", {}, nameOf(key)))),
-      keys.length > KEYS_SHOWN ? `and ${count(keys.length - KEYS_SHOWN, "more key")}` : null,
+      more > 0 ? `and ${count(more, "more key")}` : null,
       mount ? "file locks of a mount" : keys.length === 0 && !lease.error ? "no keys" : null));
 }
 

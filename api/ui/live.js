@@ -107,7 +107,7 @@ export class ChangeLog {
     const requests = this.ranges.map((r, i) => ({
       create_request: {
         key: encode(r.from), range_end: encode(r.end), start_revision: r.next, last: r.count === 0 ? this.limit : 0,
-        watch_id: i + 1, extended: true, authors: true, no_values: true,
+        watch_id: i + 1, extended: true, authors: true, no_values: true, splits: true,
       },
     }));
     for await (const message of stream("watch", [...requests, { progress_request: {} }], signal)) {

@@ -13,7 +13,7 @@ const COMPARED_MAX = 1 << 20; // bytes; a larger value that was rewritten counts
 // Yields the changes in the range, oldest first, from revision `start` up to the present.
 export async function* eventsFrom(from, end, start, sinceNs = 0n) {
   const create = { key: encode(from), range_end: encode(end), start_revision: start, since_ns: String(sinceNs),
-    no_values: true, extended: true, authors: true };
+    no_values: true, splits: true, extended: true, authors: true };
   for await (const message of stream("watch", [{ create_request: create }, { progress_request: {} }])) {
     if (message.compact_revision) {
       yield* eventsFrom(from, end, Number(message.compact_revision), sinceNs);

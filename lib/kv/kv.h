@@ -154,7 +154,7 @@ struct kv_lease {
 };
 
 /* A standing request for the events of a range, in revision order, each once.
- * All events of one revision come in one call (a revision is never split), and
+ * All events of one revision come in one call (unless `splits` is set), and
  * one call may bring several revisions.  Nothing is left out: a watch that
  * wants what is compacted here ends, also when another member's state has taken
  * the place of this one.  If only the history budget has compacted it, a watch
@@ -168,6 +168,16 @@ struct kv_watch {
     bool no_puts; /* the caller ignores puts, so compacted ones are no loss */
     /* Extension: values may be left out, except those of lock records. */
     bool no_values;
+    /* Extension: the same, but only for values of KV_LARGE_VALUE_MIN bytes or
+     * more. */
+    bool no_large_values;
+    /* Extension, not with `first` or `with_locks`: a revision with very many
+     * events may take several calls (kv_watch_is_midway()). */
+    bool splits;
+    /* With `splits`, on a member: the position in start_revision at which to
+     * begin.  Before each call of on_events, the member sets it to the position
+     * that follows those events, which is 0 after a whole revision. */
+    uint64_t position;
     /* Extension, not for a single key: also the lock records of files in
      * `keys` (lib/kv/locks.h). */
     bool with_locks;
@@ -199,6 +209,17 @@ struct kv_watch {
     int64_t next_revision;
     void *state;
 };
+
+#define KV_LARGE_VALUE_MIN ((uint64_t)64 << 10)
+
+/* Whether the watch's next call continues the last revision of these events. */
+static inline bool kv_watch_is_midway(const struct kv_watch *watch,
+                                      const struct kv_event *events,
+                                      size_t count, struct kv_header header)
+{
+    return watch->splits &&
+           header.revision < events[count - 1].item.mod_revision;
+}
 
 /* What a log entry may do to some keys. */
 struct kv_change {

@@ -22,7 +22,7 @@ bool resume_is_possible(const struct store *s, const struct watcher *w)
     return w->next_revision < store_compact_revision(s) &&
            w->next_revision > 0 &&
            w->next_revision >= budget_requested_revision(s) && !w->with_locks &&
-           !w->watch->first;
+           !w->watch->first && w->position == 0;
 }
 
 void resume_reset(struct watcher *w)

@@ -205,8 +205,11 @@ void store_watch(struct store *s, struct kv_watch *watch)
     w->watch = watch;
     w->prev_kv = watch->prev_kv;
     w->no_puts = watch->no_puts;
-    w->no_values = watch->no_values;
+    /* Either way, only large values are left out here. */
+    w->no_values = watch->no_values || watch->no_large_values;
     w->with_locks = watch->with_locks && !keys_single(&watch->keys);
+    w->splits = watch->splits && !w->with_locks && !watch->first;
+    w->position = w->splits ? watch->position : 0;
     list_init(&w->lock_link);
     w->keys.key =
         own_copy(watch->keys.key.size > 0 ? watch->keys.key
@@ -241,7 +244,10 @@ enum status watcher_read(struct store *s, const struct watcher *w, int64_t last,
         .lists = w->no_values,
         .yields_from = watcher_yields_from(&s->hub, w),
         .seen_max = s->options.watch_changes_max,
-        .bytes_max = HUB_CATCH_UP_BYTES};
+        .bytes_max = HUB_CATCH_UP_BYTES,
+        .position = w->position,
+        .split_count = w->splits ? HUB_SPLIT_EVENTS : 0,
+        .split_bytes = HUB_SLICE_BYTES};
     return changes_read(s, w->next_revision, last, bounds, &s->hub.arena, ret,
                         ret_next, NULL);
 }
@@ -250,12 +256,15 @@ enum status watcher_find_tail(struct store *s, struct watcher *w,
                               int64_t *ret_next)
 {
     struct tail *t = &w->tail;
-    const struct changes_bounds bounds = {.keys = &w->keys,
-                                          .lists = true,
-                                          .yields_from = t->until - t->span + 1,
-                                          .seen_max =
-                                              s->options.watch_changes_max,
-                                          .bytes_max = HUB_SLICE_BYTES};
+    const struct changes_bounds bounds = {
+        .keys = &w->keys,
+        .keys_only = true,
+        .yields_from = t->until - t->span + 1,
+        .seen_max = s->options.watch_changes_max,
+        .bytes_max = HUB_SLICE_BYTES,
+        .split_count = t->missing > HUB_SPLIT_EVENTS ? (size_t)t->missing
+                                                     : HUB_SPLIT_EVENTS,
+        .split_bytes = UINT64_MAX};
     struct changes found;
     int64_t next;
     if (t->until == 0) {
@@ -277,8 +286,9 @@ enum status watcher_find_tail(struct store *s, struct watcher *w,
     if (st != ST_OK) {
         return st;
     }
-    if (next <= t->until) {
-        t->span /= 2; /* too much for one slice; a single revision never is */
+    /* The read of a single revision ends early only if it has found enough. */
+    if (next <= t->until && t->span > 1) {
+        t->span /= 2; /* too much for one slice */
     } else if (found.count >= t->missing) {
         *ret_next = found.list[found.count - t->missing].version.mod_revision;
         t->missing = 0;

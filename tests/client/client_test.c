@@ -406,6 +406,30 @@ TEST(client, a_lost_watch_is_asked_for_where_it_was)
     free(old);
 }
 
+TEST(client, a_revision_in_parts_continues_on_a_new_connection)
+{
+    struct world *w = world_begin();
+    EXPECT_INT(rig_range(&w->rig, &one, NULL, 0), ST_OK);
+    struct traced *t = traced_new(w, 5);
+    t->watch.splits = true;
+    until_count(w, &w->fake.starts_count, 1);
+    fake_partial_event(&w->fake, 0, "a", 14);
+    fake_partial_event(&w->fake, 0, "b", 14);
+    until_trace(w, "a@14 b@14 ");
+    fake_restart(&w->fake);
+    EXPECT_INT(rig_range(&w->rig, &one, NULL, 0), ST_OK);
+    until_count(w, &w->fake.starts_count, 2);
+    EXPECT_INT(w->fake.starts[1], 14);
+    fake_partial_event(&w->fake, 0, "a", 14);
+    fake_partial_event(&w->fake, 0, "b", 14);
+    fake_event(&w->fake, 0, "c", 14);
+    fake_event(&w->fake, 0, "d", 15);
+    until_trace(w, "a@14 b@14 c@14 d@15 ");
+    kv_unwatch(w->rig.kv, &t->watch);
+    world_end(w);
+    free(t);
+}
+
 TEST(client, the_end_of_a_watch_says_why)
 {
     struct world *w = world_begin();

@@ -148,11 +148,10 @@ void fake_event(struct fake *f, int64_t id, const char *key, int64_t revision)
     fake_events(f, id, key, revision, 1);
 }
 
-void fake_events(struct fake *f, int64_t id, const char *key, int64_t revision,
-                 size_t count)
+static void send_events(struct fake *f, int64_t id, const char *key,
+                        int64_t revision, size_t count)
 {
     struct buf *b = grpc_begin_message(f->watch);
-    f->revision = revision;
     add_header(f, b);
     wire_add_number(b, 2, (uint64_t)id);
     for (size_t i = 0; i < count; i++) {
@@ -163,6 +162,20 @@ void fake_events(struct fake *f, int64_t id, const char *key, int64_t revision,
         wire_end(b, event);
     }
     (void)grpc_end_message(f->watch);
+}
+
+void fake_events(struct fake *f, int64_t id, const char *key, int64_t revision,
+                 size_t count)
+{
+    f->revision = revision;
+    send_events(f, id, key, revision, count);
+}
+
+void fake_partial_event(struct fake *f, int64_t id, const char *key,
+                        int64_t revision)
+{
+    f->revision = revision - 1;
+    send_events(f, id, key, revision, 1);
 }
 
 void fake_watch_canceled(struct fake *f, int64_t id, int64_t compact_revision,

@@ -43,6 +43,9 @@ void fake_event(struct fake *f, int64_t id, const char *key, int64_t revision);
 /* Sends that event `count` times in one response. */
 void fake_events(struct fake *f, int64_t id, const char *key, int64_t revision,
                  size_t count);
+/* "put key" as a part of that revision, which the next response continues. */
+void fake_partial_event(struct fake *f, int64_t id, const char *key,
+                        int64_t revision);
 void fake_watch_canceled(struct fake *f, int64_t id, int64_t compact_revision,
                          const char *reason);
 

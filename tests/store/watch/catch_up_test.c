@@ -134,3 +134,83 @@ TEST(catch_up, a_stall_ends_the_delivery_but_writes_do_not_outrun_the_watcher)
     store_unwatch(r.store, &first.watch);
     rig_end(&r);
 }
+
+/* --- revisions in parts --- */
+
+#define REVISION_KEYS 5000
+
+struct splitter {
+    struct kv_watch watch;
+    struct store *store;
+    bool resumes; /* from its position, after each call */
+    int keys;
+};
+
+/* Expects the deletions of all its keys, in one revision. */
+static void take_part(struct kv_watch *watch, const struct kv_event *events,
+                      size_t size, struct kv_header header)
+{
+    struct splitter *s = container_of(watch, struct splitter, watch);
+    EXPECT(size <= 2048);
+    for (size_t i = 0; i < size; i++) {
+        char key[16];
+        (void)snprintf(key, sizeof key, "k%05d", s->keys++);
+        EXPECT(bytes_equal(events[i].item.key, bytes_of(key)));
+    }
+    const bool is_midway = kv_watch_is_midway(watch, events, size, header);
+    EXPECT_INT(is_midway, s->keys < REVISION_KEYS);
+    EXPECT_INT(watch->position > 0, is_midway);
+    if (s->resumes && is_midway) {
+        store_unwatch(s->store, watch);
+        watch->start_revision = events[0].item.mod_revision;
+        store_watch(s->store, watch);
+    }
+}
+
+static void start_splitter(struct rig *r, struct splitter *s, int64_t revision,
+                           bool resumes)
+{
+    *s = (struct splitter){.watch = {.keys = {bytes_of("k"), bytes_of("l")},
+                                     .start_revision = revision,
+                                     .splits = true,
+                                     .on_events = take_part},
+                           .store = r->store,
+                           .resumes = resumes};
+    store_watch(r->store, &s->watch);
+}
+
+/* The revision also has keys before and after those of the watchers. The first
+ * round gets it as it happens, the second from a memtable that is flushed
+ * midway, and the third from the file. */
+TEST(catch_up, a_large_revision_comes_in_parts_if_the_watcher_allows_it)
+{
+    struct rig r;
+    struct splitter plain, resuming;
+    rig_begin(&r);
+    for (int i = 0; i < REVISION_KEYS; i++) {
+        (void)rig_do(&r, "put k%05d v", i);
+    }
+    (void)rig_do(&r, "put a v");
+    (void)rig_do(&r, "put z v");
+    rig_deliver(&r);
+    const int64_t revision = REVISION_KEYS + 4;
+    for (int round = 0; round < 3; round++) {
+        start_splitter(&r, &plain, revision, false);
+        start_splitter(&r, &resuming, revision, true);
+        if (round == 0) {
+            (void)rig_do(&r, "del a to=*");
+        }
+        EXPECT(store_deliver(r.store, (struct kv_header){0}));
+        EXPECT(plain.keys + resuming.keys <= 2048);
+        EXPECT_INT(store_watched(r.store, &plain.watch), revision - 1);
+        if (round == 1) {
+            rig_flush(&r);
+        }
+        rig_deliver(&r);
+        EXPECT_INT(plain.keys, REVISION_KEYS);
+        EXPECT_INT(resuming.keys, REVISION_KEYS);
+        store_unwatch(r.store, &plain.watch);
+        store_unwatch(r.store, &resuming.watch);
+    }
+    rig_end(&r);
+}
