@@ -6,6 +6,9 @@
  * the reader has asked for the file's size, as tail(1) does, the read returns
  * end of file instead.
  *
+ * A change passes from the watch through the permission check (line_filter.h)
+ * to log_lines.h, which writes the text a little ahead of the reader.
+ *
  * A change is left out unless the reader may search the key's directory, both
  * at the change's revision and when the line is read. */
 
@@ -15,10 +18,10 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "fs/control/changelog_text.h"
 #include "fs/control/history.h"
 #include "fs/control/key_list.h"
 #include "fs/control/line_filter.h"
+#include "fs/control/log_lines.h"
 #include "fs/control/renames.h"
 #include "fs/core/access/users.h"
 #include "fs/core/attr.h"
@@ -28,10 +31,18 @@
 #include "fs/core/target.h"
 #include "lib/base/must.h"
 
-/* The watch pauses when UNREAD_MAX bytes are unread. The last RETAINED bytes
- * that were read stay in memory, for readers that seek back. */
+/* The watch pauses when UNREAD_MAX bytes of changes wait to become text. */
 #define UNREAD_MAX ((size_t)4 << 20)
-#define RETAINED   ((size_t)1 << 20)
+/* This much text is written ahead of the reader, and as much of what was read
+ * stays in memory, for readers that seek back. */
+#define WINDOW        ((size_t)1 << 20)
+#define WINDOW_SCARCE ((size_t)32 << 10) /* above FS_LOGS_BYTES_MAX */
+/* A remote mount's watch cannot pause within a revision, which may rename any
+ * number of files. So a value is kept only if the waiting changes then have no
+ * more than KEPT_MAX bytes, or if it is tiny. Other values are fetched later.
+ */
+#define KEPT_MAX (2 * UNREAD_MAX)
+#define TINY_MAX 256
 /* The most bytes of lines that are permission-checked for one read. */
 #define BATCH_MAX ((size_t)16 << 10)
 #define POLL_NS   10000000LL
@@ -50,10 +61,19 @@ struct fs_log {
     /* Holds the lines that await their permission check. NULL once the log has
      * stopped. */
     struct fs_filter *filter;
-    struct fs_vfile *file; /* file->text holds the log from `offset` on */
+    struct fs_log_lines *lines; /* NULL when `filter` is */
+    struct fs_job job;          /* continues to write the text */
+    bool has_values;            /* false for %changes */
+    struct fs_vfile *file;      /* file->text holds the log from `offset` on */
     uint64_t offset;
-    uint64_t counted; /* bytes counted in fs->logs_bytes */
-    int64_t next;     /* the next revision to deliver */
+    uint64_t read_end; /* the offset after the last read */
+    uint64_t counted;  /* bytes counted in fs->logs_bytes */
+    int64_t next;      /* the next revision to deliver */
+    /* How many events of that revision the log has taken, and how many have
+     * arrived since the watch was started. The first is greater only after a
+     * handover. */
+    uint64_t taken, arrived;
+    uint64_t position; /* after those events, if the store tells (kv_watch) */
     enum { PAUSED, WATCHING, ENDED } state;
     enum status why; /* the error, if `state` is ENDED */
     bool grows;      /* reads return end of file instead of waiting */
@@ -78,13 +98,68 @@ static void count_bytes(struct fs_log *l, uint64_t now)
     l->counted = now;
 }
 
-static void on_text(void *arg)
+static bool is_memory_scarce(const struct fs_log *l)
+{
+    return l->fs->logs_bytes > FS_LOGS_BYTES_MAX;
+}
+
+/* The size of the changes that are not text yet. */
+static size_t waiting_bytes(const struct fs_log *l)
+{
+    return fs_filter_bytes(l->filter) + fs_log_lines_bytes(l->lines);
+}
+
+/* Whether all changes that the log has taken have become text. */
+static bool is_drained(const struct fs_log *l)
+{
+    return fs_filter_next(l->filter) == 0 && fs_log_lines_is_empty(l->lines);
+}
+
+static void resume_watch(struct fs_log *l);
+
+/* Writes text ahead of the reader, as far as the mount's budget allows. Large
+ * values are fetched only for a reader who has asked for more. */
+static void write_text(struct fs_log *l, bool is_awaited)
+{
+    struct buf *text = &l->file->text;
+    const bool is_scarce = is_memory_scarce(l);
+    const size_t ahead = !is_scarce ? WINDOW : is_awaited ? WINDOW_SCARCE : 0;
+    while (l->offset + text->size < l->read_end + ahead &&
+           fs_work_admits(l->fs, &l->job)) {
+        if (!fs_log_lines_step(l->lines, is_awaited || l->grows, text)) {
+            if (is_drained(l)) {
+                resume_watch(l);
+            }
+            break;
+        }
+    }
+    count_bytes(l, text->capacity + waiting_bytes(l));
+}
+
+static void on_progress(void *arg)
 {
     struct fs_log *l = arg;
-    count_bytes(l, l->file->text.capacity + fs_filter_bytes(l->filter));
+    write_text(l, !list_is_empty(&l->readers));
     if (!fs_filter_is_busy(l->filter)) {
         fs_call_wake(&l->readers);
     }
+}
+
+static void run_job(struct fs_job *job)
+{
+    on_progress(container_of(job, struct fs_log, job));
+}
+
+static enum fs_log_value value_of(const struct fs_log *l,
+                                  const struct kv_event *e)
+{
+    const size_t size = e->item.value.size;
+    if (e->type != KV_EVENT_PUT || !l->has_values) {
+        return FS_LOG_NO_VALUE;
+    }
+    const bool fits = size <= TINY_MAX || waiting_bytes(l) + size <= KEPT_MAX;
+    return size >= e->item.value_size && fits ? FS_LOG_HAS_VALUE
+                                              : FS_LOG_FETCH_VALUE;
 }
 
 static void add_event(struct fs_log *l, struct kv_event e, struct buf *line)
@@ -99,14 +174,16 @@ static void add_event(struct fs_log *l, struct kv_event e, struct buf *line)
     const struct kv_item *file = e.type == KV_EVENT_PUT ? &e.item : e.prev;
     const bool readable =
         l->reader.sees_all || (file != NULL && may_read(l, file));
+    const enum fs_log_value value =
+        readable ? value_of(l, &e) : FS_LOG_NO_VALUE;
     buf_clear(line);
     if (readable) {
-        fs_log_line(&e, true, line);
+        fs_log_record(&e, value, line);
     }
     const size_t full_size = line->size;
     if (!l->reader.sees_all) {
         e.item.author = BYTES_NONE;
-        fs_log_line(&e, false, line);
+        fs_log_record(&e, FS_LOG_NO_VALUE, line);
     }
     const struct bytes redacted = bytes_after(buf_bytes(line), full_size);
     /* A deletion may remove the key's directories too, so their permissions are
@@ -114,7 +191,9 @@ static void add_event(struct fs_log *l, struct kv_event e, struct buf *line)
     fs_filter_add_change(
         l->filter, e.item.key,
         e.type == KV_EVENT_DELETE ? revision - 1 : revision, revision,
-        readable ? (struct bytes){line->data, full_size} : redacted, redacted);
+        readable ? (struct bytes){line->data, full_size} : redacted,
+        value == FS_LOG_FETCH_VALUE ? e.item.value_size : 0, redacted);
+    fs_work_charge(l->fs, FS_LINE_COST + line->size);
 }
 
 static void set_ended(struct fs_log *l, enum status why)
@@ -179,29 +258,47 @@ static bool belongs_to(const struct fs_log *l, struct bytes key)
            !(is_root && bytes_starts_with(key, bytes_of("/")));
 }
 
+/* Counts the event. Returns false if the log had it before a handover. */
+static bool take_event(struct fs_log *l, const struct kv_event *e)
+{
+    if (e->item.mod_revision != l->next) {
+        l->next = e->item.mod_revision;
+        l->taken = l->arrived = 0;
+    }
+    if (++l->arrived <= l->taken) {
+        return false;
+    }
+    l->taken++;
+    return true;
+}
+
 static void on_events(struct kv_watch *w, const struct kv_event *events,
                       size_t count, struct kv_header header)
 {
     struct fs_log *l = container_of(w, struct fs_log, watch);
-    struct buf line = {.size = 0};
-    (void)header;
-    if (l->fs->logs_bytes > FS_LOGS_BYTES_MAX && list_is_empty(&l->readers)) {
+    const bool is_unwanted = is_memory_scarce(l) && list_is_empty(&l->readers);
+    if (l->taken == 0 && (is_unwanted || fs_work_is_overdrawn(l->fs))) {
         l->next = events[0].item.mod_revision;
-        pause_watch(l); /* the next read resumes the watch */
+        pause_watch(l); /* write_text() resumes it */
+        (void)fs_work_admits(l->fs, &l->job);
         return;
     }
+    scoped_buf line = {0};
     for (size_t i = 0; i < count; i++) {
-        l->next = events[i].item.mod_revision + 1;
-        if (belongs_to(l, events[i].item.key)) {
+        if (take_event(l, &events[i]) && belongs_to(l, events[i].item.key)) {
             add_event(l, events[i], &line);
         }
     }
-    buf_fini(&line);
-    if (l->file->text.size + fs_filter_bytes(l->filter) >
-        UNREAD_MAX + RETAINED) {
+    if (!kv_watch_is_midway(w, events, count, header)) {
+        l->next++;
+        l->taken = l->arrived = 0;
+    }
+    l->position = w->position;
+    const bool can_resume = l->taken == 0 || l->position != 0;
+    if (can_resume && waiting_bytes(l) > UNREAD_MAX) {
         pause_watch(l);
     }
-    on_text(l);
+    on_progress(l);
 }
 
 static void on_end(struct kv_watch *w, enum status why, int64_t compact)
@@ -225,6 +322,10 @@ static void resume_watch(struct fs_log *l)
             .start_revision = l->next,
             .prev_kv = !l->reader.sees_all, /* for the mode of a deleted file */
             .authors = true,
+            .no_values = !l->has_values,
+            .no_large_values = true,
+            .splits = true,
+            .position = l->position,
             .on_events = on_events,
             .on_end = on_end};
         l->state = WATCHING;
@@ -239,7 +340,11 @@ static struct fs_log *log_new(struct fs *fs, struct fs_vfile *f)
     struct fs_log *l = xcalloc(1, sizeof *l);
     l->fs = fs;
     l->file = f;
-    l->filter = fs_filter_new(fs, &l->reader, &f->text, on_text, l);
+    l->lines = fs_log_lines_new(fs, on_progress, l);
+    l->filter = fs_filter_new(fs, &l->reader, fs_log_lines_input(l->lines),
+                              on_progress, l);
+    l->job.run = run_job;
+    list_init(&l->job.link);
     l->poll_timer.fire = on_poll;
     list_init(&l->readers);
     return l;
@@ -254,7 +359,8 @@ static void opened(struct fs_call *c)
     l->opener = c->fs->system.thread_group(who.thread);
     fs_reader_of(c->req, &l->reader);
     l->until = fs_call_revision(c);
-    l->next = c->offset != 0 ? c->offset : l->until + 1;
+    l->has_values = c->offset != FS_CHANGES_REVISION;
+    l->next = c->offset > 0 ? c->offset : l->until + 1;
     buf_append(&l->key, buf_bytes(&c->target.below));
     buf_append(&l->end, buf_bytes(&c->target.end));
     resume_watch(l);
@@ -316,6 +422,68 @@ static bool calls_are_scarce(const struct fs *fs)
     return fs->calls_count > fs->calls_max - fs->calls_max / 4;
 }
 
+/* Notes that the reader has come to `offset`, and discards old text. */
+static void forget_read(struct fs_log *l, uint64_t offset)
+{
+    struct buf *text = &l->file->text;
+    const size_t retained = is_memory_scarce(l) ? WINDOW_SCARCE : WINDOW;
+    const uint64_t end = l->offset + text->size;
+    l->read_end = offset < end ? offset : end;
+    if (l->read_end < l->offset + 2 * retained) {
+        return;
+    }
+    const size_t gone = (size_t)(l->read_end - l->offset) - retained;
+    memmove(text->data, text->data + gone, text->size - gone);
+    text->size -= gone;
+    l->offset += gone;
+    if (is_memory_scarce(l)) {
+        text->data = xrealloc(text->data, text->size);
+        text->capacity = text->size;
+    }
+}
+
+/* Starts the permission check of the next lines, once the last are written. */
+static void check_lines(struct fs_log *l, size_t size)
+{
+    if (fs_log_lines_is_empty(l->lines)) {
+        fs_filter_run(l->filter, size < BATCH_MAX ? size : BATCH_MAX);
+    }
+}
+
+/* Returns the error for a read that finds no text, or ST_OK. */
+static enum status error_of(const struct fs_log *l)
+{
+    if (l->filter == NULL) {
+        return l->why;
+    }
+    if (!fs_log_lines_is_empty(l->lines)) {
+        return fs_log_lines_status(l->lines);
+    }
+    return l->state == ENDED && is_drained(l) ? l->why
+                                              : fs_filter_status(l->filter);
+}
+
+static void continue_read(struct fs_call *c);
+
+static void wait_for_text(struct fs_call *c, struct fs_log *l)
+{
+    check_lines(l, c->size);
+    const bool is_caught_up = is_drained(l) && l->taken == 0 &&
+                              l->state == WATCHING &&
+                              kv_watched(l->fs->kv, &l->watch) >= l->until;
+    if (l->grows && is_caught_up) {
+        fs_reply_bytes(c, BYTES_NONE);
+    } else if (((c->file.flags & O_NONBLOCK) != 0 && is_drained(l)) ||
+               calls_are_scarce(l->fs)) {
+        fs_reply_errno(c, EAGAIN);
+    } else {
+        if (l->grows) {
+            fs_timer_set(l->fs, &l->poll_timer, l->fs->now_ns + POLL_NS);
+        }
+        fs_call_wait(c, &l->readers, continue_read);
+    }
+}
+
 static void continue_read(struct fs_call *c)
 {
     struct fs_vfile *f = fs_opened(c->fs, c->file.fh);
@@ -332,49 +500,27 @@ static void continue_read(struct fs_call *c)
         fs_reply_errno(c, ESPIPE); /* those bytes were discarded */
         return;
     }
+    const bool may_write =
+        l->reader.sees_all || l->fs->logs_bytes <= 2 * FS_LOGS_BYTES_MAX;
+    /* This repeats only for a read far beyond the end of the text. */
+    for (uint64_t end = UINT64_MAX;
+         l->filter != NULL && may_write && end != l->offset + f->text.size;) {
+        forget_read(l, offset);
+        end = l->offset + f->text.size;
+        write_text(l, true);
+    }
     const struct bytes b =
-        fs_slice(buf_bytes(&f->text), offset - l->offset, SIZE_MAX);
+        fs_slice(buf_bytes(&f->text), offset - l->offset, c->size);
     if (b.size > 0) {
-        fs_reply_bytes(c, fs_slice(b, 0, c->size));
-        return;
-    }
-    if (l->filter != NULL) {
-        fs_filter_run(l->filter, c->size < BATCH_MAX ? c->size : BATCH_MAX);
-    }
-    const enum status st =
-        l->filter != NULL ? fs_filter_status(l->filter) : l->why;
-    const bool is_checked = st != ST_OK || fs_filter_next(l->filter) == 0;
-    if (st == ST_OK && is_checked) {
-        resume_watch(l);
-    }
-    const bool is_caught_up = is_checked && l->state == WATCHING &&
-                              kv_watched(l->fs->kv, &l->watch) >= l->until;
-    if (st != ST_OK || (l->state == ENDED && is_checked)) {
-        fs_reply_status(c, st != ST_OK ? st : l->why);
-    } else if (l->grows && is_caught_up) {
-        fs_reply_bytes(c, BYTES_NONE);
-    } else if (((c->file.flags & O_NONBLOCK) != 0 && is_checked) ||
-               calls_are_scarce(l->fs)) {
-        fs_reply_errno(c, EAGAIN);
+        l->read_end = offset + b.size;
+        fs_reply_bytes(c, b);
+    } else if (error_of(l) != ST_OK) {
+        fs_reply_status(c, error_of(l));
+    } else if (!may_write) {
+        fs_reply_errno(c, ENOMEM);
     } else {
-        if (l->grows) {
-            fs_timer_set(l->fs, &l->poll_timer, l->fs->now_ns + POLL_NS);
-        }
-        fs_call_wait(c, &l->readers, continue_read);
+        wait_for_text(c, l);
     }
-}
-
-/* Discards old text, except for the last RETAINED bytes before `offset`. */
-static void forget_read(struct fs_log *l, uint64_t offset)
-{
-    struct buf *text = &l->file->text;
-    if (offset < l->offset + 2 * RETAINED || offset > l->offset + text->size) {
-        return;
-    }
-    const size_t gone = (size_t)(offset - l->offset) - RETAINED;
-    memmove(text->data, text->data + gone, text->size - gone);
-    text->size -= gone;
-    l->offset += gone;
 }
 
 /* The kernel keeps a pipe locked while splice or sendfile waits, so nobody
@@ -402,7 +548,6 @@ void fs_log_read(fuse_req_t req, struct fs_log *l, size_t size, off_t offset,
     if ((file->flags & O_NONBLOCK) == 0) {
         fs_timer_stop(l->fs, &c->request.deadline);
     }
-    forget_read(l, (uint64_t)offset);
     c->file = *file;
     c->size = size;
     c->offset = offset;
@@ -444,12 +589,13 @@ static uint64_t size_of(fuse_req_t req, const struct fs_vnode *v,
     }
     struct kv_status status;
     kv_status(fs->kv, &status);
-    if (l->filter != NULL) {
-        /* Check more lines first, because the size counts only lines that have
-         * passed the permission check. */
-        fs_filter_run(l->filter, BATCH_MAX);
-    }
     l->grows = true;
+    if (l->filter != NULL) {
+        /* The size counts only the text of lines that have passed the
+         * permission check. */
+        check_lines(l, BATCH_MAX);
+        write_text(l, false);
+    }
     l->until = status.header.revision;
     return l->offset + l->file->text.size;
 }
@@ -472,6 +618,9 @@ static void end(struct fs_log *l)
     fs_timer_stop(l->fs, &l->poll_timer);
     fs_filter_free(l->filter);
     l->filter = NULL;
+    fs_log_lines_free(l->lines);
+    l->lines = NULL;
+    list_remove(&l->job.link);
     set_ended(l, ST_STOPPED);
 }
 
@@ -483,6 +632,7 @@ void fs_control_end(struct fs *fs)
             end(l);
         }
     }
+    fs_timer_stop(fs, &fs->vnodes->work.timer);
     if (fs->vnodes->renames != NULL) {
         fs_renames_stop(fs->vnodes->renames);
     }
@@ -500,10 +650,26 @@ void fs_log_free(struct fs_log *l)
 
 /* --- handover --- */
 
+static bool has_lines(const struct fs_log *l)
+{
+    return l->lines != NULL &&
+           (l->taken > 0 || !fs_log_lines_is_empty(l->lines));
+}
+
+bool fs_control_has_log_lines(const struct fs *fs)
+{
+    bool has = false;
+    list_each (at, &fs->controls) {
+        const struct fs_log *l = container_of(at, struct fs_vfile, link)->log;
+        has |= l != NULL && has_lines(l);
+    }
+    return has;
+}
+
 void fs_log_carry(struct fs_carry *c, struct fs_vfile *f)
 {
     struct fs_log *l = f->log = c->loads ? log_new(c->fs, f) : f->log;
-    if (!c->loads && l->state == WATCHING) {
+    if (!c->loads && l->state == WATCHING && l->taken == 0) {
         /* Resume after the revision that the watch has reached, because the
          * revision of the log's last change may be compacted by now. */
         const int64_t watched = kv_watched(l->fs->kv, &l->watch);
@@ -527,9 +693,21 @@ void fs_log_carry(struct fs_carry *c, struct fs_vfile *f)
     CARRY(c, l->why);
     CARRY(c, l->grows);
     CARRY(c, l->until);
+    bool is_unfinished = has_lines(l);
+    if (c->version >= FS_CARRY_LOG_LINES) {
+        CARRY(c, is_unfinished);
+    }
+    if (is_unfinished) {
+        CARRY(c, l->taken);
+        fs_log_lines_carry(c, l->lines);
+    }
     if (c->loads) {
+        struct fs_vnode v;
+        l->has_values =
+            !fs_vnode_find(l->fs, l->id, &v) || v.number != FS_CHANGES_REVISION;
+        l->read_end = l->offset + f->text.size;
         l->state = l->state == ENDED ? ENDED : PAUSED;
         resume_watch(l);
-        count_bytes(l, f->text.capacity);
+        count_bytes(l, f->text.capacity + waiting_bytes(l));
     }
 }

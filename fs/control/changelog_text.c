@@ -42,7 +42,7 @@ static void put_time(struct buf *to, int64_t ns)
     put(to, fraction);
 }
 
-void fs_log_line(const struct kv_event *e, bool with_value, struct buf *to)
+void fs_log_line_head(const struct kv_event *e, struct buf *to)
 {
     char text[64];
     (void)snprintf(text, sizeof text, "{\"revision\":%" PRId64,
@@ -58,9 +58,11 @@ void fs_log_line(const struct kv_event *e, bool with_value, struct buf *to)
     put(to,
         e->type == KV_EVENT_PUT ? ",\"type\":\"PUT\"" : ",\"type\":\"DELETE\"");
     put_bytes(to, "key", e->item.key);
-    if (e->type == KV_EVENT_PUT && with_value) {
-        put_bytes(to, "value", e->item.value);
-    }
+}
+
+void fs_log_line_tail(const struct kv_event *e, struct buf *to)
+{
+    char text[64];
     if (e->item.lease != 0) {
         (void)snprintf(text, sizeof text, ",\"lease\":\"%" PRIx64 "\"",
                        (uint64_t)e->item.lease);

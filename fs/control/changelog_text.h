@@ -15,7 +15,9 @@
 #include "lib/base/buf.h"
 #include "lib/kv/types.h"
 
-/* Pass with_value false for a reader who may not read the value. */
-void fs_log_line(const struct kv_event *e, bool with_value, struct buf *to);
+/* These append the parts of the line before and after the value, which
+ * log_lines.c adds. */
+void fs_log_line_head(const struct kv_event *e, struct buf *to);
+void fs_log_line_tail(const struct kv_event *e, struct buf *to);
 
 #endif

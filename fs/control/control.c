@@ -41,7 +41,7 @@ static void lookup(fuse_req_t req, const struct fs_vnode *v, const char *name)
 
 static void locks_filtered(struct fs_call *c)
 {
-    fs_vfile_opened(c, FS_VFILE_TEXT, buf_bytes(&c->data));
+    fs_vfile_opened_with_data(c, FS_VFILE_TEXT);
 }
 
 static void locks_known(struct fs_call *c)

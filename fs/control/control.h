@@ -12,6 +12,9 @@ extern const struct fuse_lowlevel_ops fs_control_operations;
 bool fs_control_is_name(fuse_ino_t parent, const char *name);
 void fs_control_forget(struct fs *fs, fuse_ino_t id, uint64_t lookups);
 
+/* Whether a handover needs the version FS_CARRY_LOG_LINES. */
+bool fs_control_has_log_lines(const struct fs *fs);
+
 void fs_control_init(struct fs *fs);
 /* Stops the watches of open files. */
 void fs_control_end(struct fs *fs);

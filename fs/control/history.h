@@ -5,6 +5,7 @@
  * at/@-10m/...                 that long ago (s, m, h, d)
  * log/PATH                     a JSON line for each new change of the key
  * log/DIRECTORY/%all           the same for all keys below the directory
+ * log/DIRECTORY/%changes       the same without the values
  * log/DIRECTORY/%keys          the present keys there (key_list.h)
  * log@1200/...                 the same, from that revision on
  *
@@ -43,8 +44,14 @@ void fs_past_readdir(fuse_req_t req, size_t size, off_t offset,
 
 /* --- changelog.c --- */
 
+/* The inode of %changes is that of %all with a revision that no log has, like
+ * that of %keys. */
+#define FS_CHANGES_NAME     "%changes"
+#define FS_CHANGES_REVISION (-2)
+
 /* The memory limit for the changes in all open logs. Above it, a log receives
- * new changes only while a read is waiting. */
+ * new changes only while a read is waiting, and keeps little of what was read.
+ * Above twice the limit, only users who may read every file get new lines. */
 #define FS_LOGS_BYTES_MAX (UINT64_C(256) << 20)
 
 struct fs_carry;

@@ -19,7 +19,6 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "fs/control/key_list.h"
 #include "fs/control/line_filter.h"
 #include "fs/control/vnode.h"
 #include "fs/core/fh_table.h"
@@ -158,9 +157,10 @@ static void revoke_lease(fuse_req_t req, const struct fs_vnode *v,
 static void listed(struct fs_call *c)
 {
     const struct kv_lease_result *r = &c->lease.result;
-    fs_vfile_opened(c, FS_VFILE_LEASES,
-                    (struct bytes){(const uint8_t *)r->ids,
-                                   r->ids_count * sizeof r->ids[0]});
+    buf_clear(&c->data);
+    buf_append(&c->data, (struct bytes){(const uint8_t *)r->ids,
+                                        r->ids_count * sizeof r->ids[0]});
+    fs_vfile_opened_with_data(c, FS_VFILE_LEASES);
 }
 
 static void open_directory(fuse_req_t req, const struct fs_vnode *v,
@@ -181,7 +181,7 @@ static void open_directory(fuse_req_t req, const struct fs_vnode *v,
 
 static void keys_filtered(struct fs_call *c)
 {
-    fs_vfile_opened(c, FS_VFILE_STREAM, buf_bytes(&c->data));
+    fs_vfile_opened_with_data(c, FS_VFILE_STREAM);
 }
 
 /* c->flags: the file's kind. */
@@ -191,15 +191,12 @@ static void opened(struct fs_call *c)
     if (r->ttl_s < 0) {
         fs_reply_errno(c, ESTALE); /* it has ended */
     } else if (c->flags == FS_V_KEYS) {
-        struct fs_filter *filter = fs_filter_of_call(c);
-        struct buf line = {.size = 0};
-        for (size_t i = 0; i < r->keys_count; i++) {
-            buf_clear(&line);
-            fs_key_line(&line, r->keys[i]);
-            fs_filter_add(filter, r->keys[i], 0, 1, buf_bytes(&line));
+        (void)fs_filter_of_call(c);
+        if (fs_filter_add_keys(c, r->keys, r->keys_count)) {
+            fs_filter_finish(c, keys_filtered);
+        } else {
+            fs_reply_errno(c, ENOMEM);
         }
-        buf_fini(&line);
-        fs_filter_finish(c, keys_filtered);
     } else {
         char text[32];
         (void)snprintf(text, sizeof text, "%" PRId64 "\n",

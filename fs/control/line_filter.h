@@ -44,10 +44,11 @@ void fs_filter_add(struct fs_filter *f, struct bytes key, int64_t revision,
 /* Adds a line that describes a change of `key`. The user needs access to the
  * key's directories at `revision`, and under the present permissions
  * (present.h). If only the file itself is denied, `redacted` is output instead.
- * The check starts at fs_filter_run(). */
+ * `line` stands for `omitted` more bytes than it has, for fs_filter_run(), at
+ * which the check starts. */
 void fs_filter_add_change(struct fs_filter *f, struct bytes key,
                           int64_t revision, int64_t tag, struct bytes line,
-                          struct bytes redacted);
+                          uint64_t omitted, struct bytes redacted);
 /* Checks waiting lines against the permissions as of now, until about `size`
  * bytes have been output. Does nothing if the filter is busy. */
 void fs_filter_run(struct fs_filter *f, size_t size);
@@ -62,6 +63,12 @@ enum status fs_filter_status(const struct fs_filter *f);
 /* Creates a filter for a call that opens a file whose lines name keys. The call
  * owns the filter, and the output goes to c->data. */
 struct fs_filter *fs_filter_of_call(struct fs_call *c);
+/* Adds a line for each key (fs_key_line()) to the call's filter, as
+ * fs_filter_add() does with revision 0. The keys are copied, and the lines are
+ * made in steps (work.h) that begin at fs_filter_finish(). Returns false if the
+ * user's share of memory has no room for the keys. */
+bool fs_filter_add_keys(struct fs_call *c, const struct bytes *keys,
+                        size_t count);
 /* Calls `next` when all lines are checked, or replies with an error. */
 void fs_filter_finish(struct fs_call *c, void (*next)(struct fs_call *c));
 

@@ -1,64 +1,94 @@
 #include "fs/control/past_values.h"
 
-#include "fs/control/vnode.h"
 #include "fs/core/shares.h"
-#include "fs/file/memory.h"
 #include "lib/base/hash/crc32c.h"
 
-static uint64_t hash_of(struct bytes value)
+struct bytes fs_value_part(const struct kv_range_result *r, uint64_t offset)
 {
-    return hash_u64((uint64_t)value.size << 32 | crc32c(0, value));
+    return offset < r->value_offset
+               ? BYTES_NONE
+               : fs_slice(r->items[0].value, offset - r->value_offset,
+                          SIZE_MAX);
 }
 
-static struct fs_past_value *hold_equal(struct fs *fs, uint64_t hash,
-                                        struct bytes value)
+static uint64_t hash_of(size_t size, uint32_t sum)
 {
-    for (struct hmap_node *at = hmap_first(&fs->vnodes->values, hash);
+    return hash_u64((uint64_t)size << 32 | sum);
+}
+
+static struct fs_past_value *find(struct fs *fs, size_t size, uint32_t sum)
+{
+    for (struct hmap_node *at =
+             hmap_first(&fs->vnodes->values, hash_of(size, sum));
          at != NULL; at = hmap_next(at)) {
         struct fs_past_value *v = container_of(at, struct fs_past_value, node);
-        if (bytes_equal(payload_bytes(v->payload), value)) {
-            v->files++;
+        if (v->payload->size == size && v->sum == sum) {
             return v;
         }
     }
     return NULL;
 }
 
-static struct fs_past_value *add(struct fs *fs, uint64_t hash, uint32_t uid,
-                                 struct bytes value)
+static struct fs_past_value *add(struct fs *fs, struct fs_held_memory held,
+                                 uint32_t sum)
 {
     struct fs_past_value *v = xmalloc(sizeof *v);
-    *v = (struct fs_past_value){
-        .payload = payload_copy_of(value), .files = 1, .uid = uid};
-    hmap_insert(&fs->vnodes->values, &v->node, hash);
-    fs_share_add(fs, FS_POOL_PAST, uid, (int64_t)value.size);
+    *v = (struct fs_past_value){.payload = payload_new((size_t)held.bytes),
+                                .sum = sum,
+                                .files = 1,
+                                .held = held};
+    hmap_insert(&fs->vnodes->values, &v->node, hash_of(v->payload->size, sum));
     return v;
 }
 
 struct fs_past_value *fs_past_value_take(struct fs *fs, uint32_t uid,
-                                         struct bytes value)
+                                         size_t size, uint32_t sum,
+                                         bool may_share)
 {
-    const uint64_t hash = hash_of(value);
-    struct fs_past_value *v = hold_equal(fs, hash, value);
-    if (v != NULL || !fs_memory_take(fs, uid, value.size)) {
+    struct fs_past_value *v = may_share ? find(fs, size, sum) : NULL;
+    struct fs_held_memory held = {.bytes = 0};
+    if (v != NULL) {
+        v->files++;
         return v;
     }
-    /* Move the bytes to the pool that is counted exactly. */
-    fs_share_add(fs, FS_POOL_OPEN, uid, -(int64_t)value.size);
-    return add(fs, hash, uid, value);
+    return fs_memory_hold(fs, uid, size, &held) ? add(fs, held, sum) : NULL;
+}
+
+bool fs_past_value_fill(struct fs_past_value *v, size_t offset,
+                        struct bytes part)
+{
+    must(offset <= v->filled && part.size <= v->payload->size - offset);
+    const struct bytes known = {v->payload->data + offset, v->filled - offset};
+    const size_t both = known.size < part.size ? known.size : part.size;
+    if (!bytes_equal(fs_slice(known, 0, both), fs_slice(part, 0, both))) {
+        return false;
+    }
+    if (part.size > both) {
+        memcpy(v->payload->data + v->filled, part.data + both,
+               part.size - both);
+        v->filled += part.size - both;
+    }
+    return true;
 }
 
 struct fs_past_value *fs_past_value_restore(struct fs *fs, struct bytes value)
 {
-    const uint64_t hash = hash_of(value);
-    struct fs_past_value *v = hold_equal(fs, hash, value);
-    return v != NULL ? v : add(fs, hash, 0, value);
+    const uint32_t sum = crc32c(0, value);
+    struct fs_past_value *v = find(fs, value.size, sum);
+    if (v != NULL && fs_past_value_fill(v, 0, value)) {
+        v->files++;
+        return v;
+    }
+    fs_share_add(fs, FS_POOL_PAST, 0, (int64_t)value.size);
+    v = add(fs, (struct fs_held_memory){.bytes = value.size}, sum);
+    must(fs_past_value_fill(v, 0, value));
+    return v;
 }
 
 void fs_past_value_drop(struct fs *fs, struct fs_past_value *v)
 {
     if (v != NULL && --v->files == 0) {
-        fs_share_add(fs, FS_POOL_PAST, v->uid, -(int64_t)v->payload->size);
+        fs_memory_release(fs, &v->held);
         hmap_remove(&fs->vnodes->values, &v->node);
         payload_drop(v->payload);
         free(v);

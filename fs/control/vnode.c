@@ -138,6 +138,7 @@ void fs_control_init(struct fs *fs)
     list_init(&t->leases.slots);
     list_init(&t->past.slots);
     list_init(&fs->controls);
+    fs_work_init(&t->work);
 }
 
 void fs_control_fini(struct fs *fs)

@@ -9,6 +9,7 @@
 #define FS_CONTROL_VNODE_H
 
 #include "fs/control/control.h"
+#include "fs/control/work.h"
 #include "fs/core/attr.h"
 #include "fs/core/call.h"
 
@@ -110,6 +111,7 @@ struct fs_vnodes {
         struct list slots;
     } leases, past;
     struct fs_renames *renames; /* NULL until the first history check */
+    struct fs_work work;
 };
 void fs_vnode_insert(struct fs *fs, struct fs_vnode_slot *s);
 
@@ -146,6 +148,17 @@ enum fs_vfile_type {
     FS_VFILE_LEASES /* leases/ itself; `text` is an array of lease IDs */
 };
 
+/* Memory that counts against a user's share of open files (fs/core/shares.h).
+ */
+struct fs_held_memory {
+    uint32_t uid;
+    uint64_t bytes;
+};
+/* Returns false if the share has no room. *held must be zeroed. */
+bool fs_memory_hold(struct fs *fs, uint32_t uid, uint64_t bytes,
+                    struct fs_held_memory *held);
+void fs_memory_release(struct fs *fs, struct fs_held_memory *held);
+
 struct fs_vfile {
     struct list link; /* in fs->controls */
     uint64_t number;  /* the file handle (fs/core/fh_table.h) */
@@ -154,6 +167,7 @@ struct fs_vfile {
     struct fs_past_value *value;
     fuse_ino_t sized; /* the inode whose size it sets while open, or 0 */
     size_t read;      /* bytes of a stream read so far */
+    struct fs_held_memory held; /* the memory of a long `text` */
     struct fs_txn *txn;
     struct fs_log *log;
 };
@@ -177,6 +191,9 @@ void fs_vfile_reply_open(fuse_req_t req, struct fuse_file_info *file,
  * text. */
 void fs_vfile_opened(struct fs_call *c, enum fs_vfile_type type,
                      struct bytes text);
+/* The same with c->data, which the file takes over. If that is long and the
+ * user's share has no room for it, the call fails with ENOMEM. */
+void fs_vfile_opened_with_data(struct fs_call *c, enum fs_vfile_type type);
 
 /* Handles a write to leases/grant (lease_dir.c). */
 void fs_grant_write(fuse_req_t req, struct bytes data,

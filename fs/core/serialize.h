@@ -18,7 +18,8 @@
 #define FS_CARRY_VERSION_MIN 5
 #define FS_CARRY_PAST_VALUES 6 /* shared values of .keelfs/at */
 #define FS_CARRY_SPARSE      6 /* fs/file/sparse.h */
-#define FS_CARRY_VERSION_MAX 6
+#define FS_CARRY_LOG_LINES   7 /* fs/control/log_lines.h */
+#define FS_CARRY_VERSION_MAX 7
 /* For the journal and the terms. */
 #define FS_CARRY_VERSION_USUAL 5
 
