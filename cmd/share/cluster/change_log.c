@@ -47,7 +47,11 @@ int change_log_list(const char *mount, const char *directory,
     const int fd = open(buf_text(&path), O_RDONLY | O_NONBLOCK | O_CLOEXEC);
     FILE *list = fd >= 0 ? fdopen(fd, "r") : NULL;
     if (list == NULL) {
-        return errno;
+        const int error = errno;
+        if (fd >= 0) {
+            (void)close(fd);
+        }
+        return error;
     }
     while (getline(&line, &capacity, list) > 0) {
         const int64_t revision = strtoll(line, &key, 10);
@@ -94,13 +98,16 @@ int change_log_watch(const char *mount, const char *directory, int eventfd)
 {
     pthread_t thread;
     struct watcher *w = xcalloc(1, sizeof *w);
-    put_path(&w->path, mount, directory, "%all");
+    put_path(&w->path, mount, directory, "%changes");
     w->eventfd = eventfd;
     (void)sem_init(&w->has_own_files, 0, 0);
     const int error = pthread_create(&thread, NULL, watch_for_ever, w);
     if (error == 0) {
         (void)sem_wait(&w->has_own_files);
         (void)pthread_detach(thread);
+    } else {
+        buf_fini(&w->path);
+        free(w);
     }
     return error;
 }
