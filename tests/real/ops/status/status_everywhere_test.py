@@ -85,6 +85,25 @@ def raft_index(member):
     return json.loads(member.run("endpoint", "status", "-w", "json"))[0]["Status"]["raftIndex"]
 
 
+@test(limit=120)
+def a_change_that_is_held_back_here_is_not_repeated_for_other_machines(_):
+    """That does not depend on the words of the share's warning."""
+    n1, n2, n3 = members()
+    for folder in "run/systemd/system", "run/keelfs-share/nginx", "etc/systemd/system/multi-user.target.wants":
+        os.makedirs(n1.root + "/" + folder)
+    n1.write("etc/systemd/system/multi-user.target.wants/keelfs-share@nginx.service", "")
+    n1.write("run/keelfs-share/nginx/details", "findings=share_held_back\ta typo in nginx\tcorrect it\n\0")
+    n1.write("systemctl", '#!/bin/sh\nwhile [ "$1" != -- ]; do shift; done; shift\n'
+             'printf "Id=%s\\nActiveState=active\\nResult=success\\nStatusText=Sharing /a as /b\\n\\n" "$@"\n')
+    os.chmod(n1.root + "/systemctl", 0o755)
+    n1.environment["PATH"] = n1.root + ":" + os.environ["PATH"]
+    report(n2, "nginx,share,holding,share_held_back,nginx")
+    report(n3, "redis,share,holding,share_held_back,redis")
+    shows(n1, ("nginx", "holding", "n1 n2"), ("redis", "holding", "n3"))
+    texts = [p["text"] for p in status(n1)["problems"] if re.search("nginx|redis", p["text"])]
+    expect_equal(texts, ["a typo in nginx", "redis has a change held back on n3"])
+
+
 @test(limit=180)
 def a_failure_on_another_member_is_a_note(_):
     n1, n2, n3 = members()
