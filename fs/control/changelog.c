@@ -63,7 +63,7 @@ struct fs_log {
     struct fs_filter *filter;
     struct fs_log_lines *lines; /* NULL when `filter` is */
     struct fs_job job;          /* continues to write the text */
-    bool has_values;            /* false for %changes */
+    bool has_values;            /* false in changes/ */
     struct fs_vfile *file;      /* file->text holds the log from `offset` on */
     uint64_t offset;
     uint64_t read_end; /* the offset after the last read */

@@ -34,6 +34,8 @@ static void lookup(fuse_req_t req, const struct fs_vnode *v, const char *name)
     if (v->kind == FS_V_CONTROL &&
         (strcmp(name, "log") == 0 || strncmp(name, "log@", 4) == 0)) {
         fs_log_lookup_top(req, name + 3);
+    } else if (v->kind == FS_V_CONTROL && strcmp(name, "changes") == 0) {
+        fs_changes_lookup_top(req);
     } else {
         fs_vnode_lookup(req, v, name);
     }

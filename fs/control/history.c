@@ -81,6 +81,15 @@ void fs_log_lookup_top(fuse_req_t req, const char *suffix)
     }
 }
 
+void fs_changes_lookup_top(fuse_req_t req)
+{
+    const struct fs *fs = fuse_req_userdata(req);
+    const struct fs_vnode v = {.kind = FS_V_LOG_DIRECTORY,
+                               .number = FS_CHANGES_REVISION,
+                               .key = buf_bytes(&fs->prefix)};
+    fs_vnode_reply_entry(req, &v, 0);
+}
+
 static int errno_of(enum status st)
 {
     return st == ST_FUTURE_REVISION ? EINVAL : status_errno(st);
@@ -250,20 +259,16 @@ static void lookup_below(struct fs_call *c, const struct fs_vnode *in,
 void fs_past_lookup(fuse_req_t req, const struct fs_vnode *v, const char *name)
 {
     struct fs *fs = fuse_req_userdata(req);
-    const int64_t variant =
-        strcmp(name, FS_KEY_LIST_NAME) == 0  ? FS_KEY_LIST_REVISION
-        : strcmp(name, FS_CHANGES_NAME) == 0 ? FS_CHANGES_REVISION
-                                             : 0;
     if (v->kind == FS_V_AT) {
         lookup_revision(req, fs, name);
     } else if (v->kind == FS_V_LOG_DIRECTORY &&
                strcmp(name, fs_vkinds[FS_V_LOG_ALL].name) == 0) {
         fs_vnode_lookup(req, v, name);
     } else if (v->kind == FS_V_LOG_DIRECTORY && v->number == 0 &&
-               v->key.size > 0 && variant != 0) {
+               v->key.size > 0 && strcmp(name, FS_KEY_LIST_NAME) == 0) {
         fs_vnode_reply_entry(req,
                              &(struct fs_vnode){.kind = FS_V_LOG_ALL,
-                                                .number = variant,
+                                                .number = FS_KEY_LIST_REVISION,
                                                 .key = v->key},
                              0);
     } else {

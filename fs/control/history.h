@@ -5,9 +5,9 @@
  * at/@-10m/...                 that long ago (s, m, h, d)
  * log/PATH                     a JSON line for each new change of the key
  * log/DIRECTORY/%all           the same for all keys below the directory
- * log/DIRECTORY/%changes       the same without the values
  * log/DIRECTORY/%keys          the present keys there (key_list.h)
  * log@1200/...                 the same, from that revision on
+ * changes/...                  log/ without the values, and without %keys
  *
  * A compacted revision gives ESTALE, and a future one EINVAL. History never
  * changes, so the kernel may cache its contents. The permission to read it can
@@ -28,6 +28,7 @@ int fs_past_may(fuse_req_t req, const struct fs_vnode *v, int mask);
 void fs_past_lookup(fuse_req_t req, const struct fs_vnode *v, const char *name);
 /* Looks up log/ itself. `suffix` is what follows "log" in the name. */
 void fs_log_lookup_top(fuse_req_t req, const char *suffix);
+void fs_changes_lookup_top(fuse_req_t req);
 
 /* Returns how long the kernel may cache entries of at/. It is 0 on a remote
  * mount, whose cluster can be restored from a backup, which changes the
@@ -44,9 +45,8 @@ void fs_past_readdir(fuse_req_t req, size_t size, off_t offset,
 
 /* --- changelog.c --- */
 
-/* The inode of %changes is that of %all with a revision that no log has, like
- * that of %keys. */
-#define FS_CHANGES_NAME     "%changes"
+/* The inodes of changes/ are those of log@REVISION with a revision that no log
+ * has, like that of %keys. */
 #define FS_CHANGES_REVISION (-2)
 
 /* The memory limit for the changes in all open logs. Above it, a log receives

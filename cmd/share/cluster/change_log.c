@@ -12,10 +12,10 @@
 
 #include "lib/base/text.h"
 
-static void put_path(struct buf *to, const char *mount, const char *directory,
-                     const char *name)
+static void put_path(struct buf *to, const char *mount, const char *log,
+                     const char *directory, const char *name)
 {
-    buf_printf(to, "%s/.keelfs/log%s/%s", mount, directory + strlen(mount),
+    buf_printf(to, "%s/.keelfs/%s%s/%s", mount, log, directory + strlen(mount),
                name);
 }
 
@@ -43,7 +43,7 @@ int change_log_list(const char *mount, const char *directory,
     scoped_buf path = {0};
     char *line = NULL, *key;
     size_t capacity = 0;
-    put_path(&path, mount, directory, "%keys");
+    put_path(&path, mount, "log", directory, "%keys");
     const int fd = open(buf_text(&path), O_RDONLY | O_NONBLOCK | O_CLOEXEC);
     FILE *list = fd >= 0 ? fdopen(fd, "r") : NULL;
     if (list == NULL) {
@@ -98,7 +98,7 @@ int change_log_watch(const char *mount, const char *directory, int eventfd)
 {
     pthread_t thread;
     struct watcher *w = xcalloc(1, sizeof *w);
-    put_path(&w->path, mount, directory, "%changes");
+    put_path(&w->path, mount, "changes", directory, "%all");
     w->eventfd = eventfd;
     (void)sem_init(&w->has_own_files, 0, 0);
     const int error = pthread_create(&thread, NULL, watch_for_ever, w);

@@ -1,4 +1,4 @@
-/* Reads a mount's .keelfs/log (docs/reference/CONTROL.md) for a directory on
+/* Reads a mount's change logs (docs/reference/CONTROL.md) for a directory on
  * that mount. The functions return 0 or an errno. */
 #ifndef CMD_SHARE_CLUSTER_CHANGE_LOG_H
 #define CMD_SHARE_CLUSTER_CHANGE_LOG_H

@@ -134,7 +134,7 @@ TEST(large, a_value_is_written_as_it_is_read)
 TEST(large, a_log_without_values_fetches_none)
 {
     rig_begin(&r, "");
-    struct log l = open_log(".keelfs/log/%changes");
+    struct log l = open_log(".keelfs/changes/%all");
     rig_hand_over(&r, NULL);
     scoped_buf value = put_large("/f", zero, "");
     (void)fake_put(&r.kv, "/g", "small");

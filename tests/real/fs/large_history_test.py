@@ -82,7 +82,7 @@ def large_values_arrive_whole(base):
 def a_log_of_changes_has_no_values(base):
     with Mounts(base) as m:
         for root in m.roots:
-            with open(root + "/.keelfs/log/%changes", "rb") as log:
+            with open(root + "/.keelfs/changes/%all", "rb") as log:
                 for key, size in (("/small", 10), ("/large", 200000)):
                     call(m.server, "kv/put", key=encoded(key), value=encoded("x" * size))
                 for line, key in zip(changes(log, 2), ("/small", "/large")):

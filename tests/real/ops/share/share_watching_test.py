@@ -6,7 +6,7 @@ import contextlib
 import os
 import re
 
-from harness import cached, remote, rig, tap
+from harness import cached, handover, release, remote, rig, tap
 from harness.calls import put, read, read_or_none, revision
 from harness.member import Member, standalone
 from harness.shares import Share
@@ -96,6 +96,30 @@ def a_share_on_a_remote_mount_sees_its_own_first_copy(base):
                 with Share(base, mount.root, "%s/app%d" % (mount.root, n), "%s/etc%d" % (base, n)) as share:
                     expect(share.starts(), share.output())
                     share.settle()
+
+
+@test(limit=120)
+def a_share_follows_a_mount_of_the_previous_release_and_its_upgrade(base):
+    """An installation restarts the shares before the member."""
+    rig.need_root("a share")
+    program = base + "/keelfs"
+    os.symlink(release.build(), program)
+    with Member(base=base, mounts=("a",), binary=program) as member:
+        root = member.mounts[0]
+        fill(root, "app/conf")
+        with Share(base, root, root + "/app", base + "/etc") as share:
+            def expect_arrival(text):
+                share.settle()
+                tap.settle(2.5)  # so that only the change can start the next round
+                put(root + "/app/conf", text)
+                share.reload("an edit on the mount")
+                expect_equal(share.read("conf"), text)
+
+            expect_arrival(b"before the upgrade")
+            os.unlink(program)
+            os.symlink(rig.keelfs(), program)
+            handover.hand_over(member)
+            expect_arrival(b"after the upgrade")
 
 
 @test(limit=60)
