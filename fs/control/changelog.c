@@ -200,6 +200,9 @@ static void set_ended(struct fs_log *l, enum status why)
 {
     l->state = ENDED;
     l->why = why;
+    if (l->lines != NULL) {
+        fs_log_lines_note_end(l->lines);
+    }
     fs_call_wake(&l->readers);
 }
 
@@ -340,7 +343,7 @@ static struct fs_log *log_new(struct fs *fs, struct fs_vfile *f)
     struct fs_log *l = xcalloc(1, sizeof *l);
     l->fs = fs;
     l->file = f;
-    l->lines = fs_log_lines_new(fs, on_progress, l);
+    l->lines = fs_log_lines_new(fs, &l->reader, on_progress, l);
     l->filter = fs_filter_new(fs, &l->reader, fs_log_lines_input(l->lines),
                               on_progress, l);
     l->job.run = run_job;
@@ -450,14 +453,14 @@ static void check_lines(struct fs_log *l, size_t size)
     }
 }
 
-/* Returns the error for a read that finds no text, or ST_OK. */
-static enum status error_of(const struct fs_log *l)
+/* Returns why the log has no more changes to offer, or ST_OK. */
+static enum status status_of(const struct fs_log *l)
 {
     if (l->filter == NULL) {
         return l->why;
     }
     if (!fs_log_lines_is_empty(l->lines)) {
-        return fs_log_lines_status(l->lines);
+        return ST_OK;
     }
     return l->state == ENDED && is_drained(l) ? l->why
                                               : fs_filter_status(l->filter);
@@ -514,8 +517,13 @@ static void continue_read(struct fs_call *c)
     if (b.size > 0) {
         l->read_end = offset + b.size;
         fs_reply_bytes(c, b);
-    } else if (error_of(l) != ST_OK) {
-        fs_reply_status(c, error_of(l));
+        return;
+    }
+    const int error = l->lines != NULL ? fs_log_lines_take_error(l->lines) : 0;
+    if (error != 0) {
+        fs_reply_errno(c, error);
+    } else if (status_of(l) != ST_OK) {
+        fs_reply_status(c, status_of(l));
     } else if (!may_write) {
         fs_reply_errno(c, ENOMEM);
     } else {

@@ -43,59 +43,27 @@ static struct fs_call *begin(fuse_req_t req, const struct fs_vnode *v,
 /* An open that has not yet read all of the file's value. */
 struct opening {
     struct fs *fs;
-    struct fs_past_value *value; /* NULL until the first part has arrived */
-    size_t offset;               /* of the next part */
-    bool may_share;
+    struct fs_past_fetch fetch;
 };
 
 static void free_opening(void *arg)
 {
     struct opening *o = arg;
-    fs_past_value_drop(o->fs, o->value);
+    fs_past_fetch_reset(o->fs, &o->fetch);
     free(o);
-}
-
-/* Returns 0 or an errno. */
-static int take_part(struct fs_call *c, struct opening *o)
-{
-    const struct kv_range_result *r = &c->range.result;
-    if (r->items_count == 0) {
-        return ESTALE;
-    }
-    const struct bytes part = fs_value_part(r, o->offset);
-    const size_t size = (size_t)r->items[0].value_size;
-    const uint32_t sum = r->items[0].value_sum;
-    if (o->value == NULL) {
-        o->value =
-            fs_past_value_take(c->fs, c->who.uid, size, sum, o->may_share);
-    }
-    if (o->value == NULL) {
-        return ENOMEM;
-    }
-    if (size != o->value->payload->size || sum != o->value->sum) {
-        return ESTALE; /* the cluster was restored */
-    }
-    if (part.size > size - o->offset || (part.size == 0 && size > 0)) {
-        return EIO;
-    }
-    if (fs_past_value_fill(o->value, o->offset, part)) {
-        o->offset += part.size;
-    } else { /* another value has the same size and sum */
-        fs_past_value_drop(c->fs, o->value);
-        *o = (struct opening){.fs = c->fs, .may_share = false};
-    }
-    return 0;
 }
 
 static void got_part(struct fs_call *c)
 {
     struct opening *o = c->kept;
-    if (fs_call_fails(c, take_part(c, o))) {
+    const int error =
+        fs_past_fetch_add(c->fs, &o->fetch, c->who.uid, &c->range.result);
+    if (fs_call_fails(c, error)) {
         return;
     }
-    if (o->value == NULL || o->offset < o->value->payload->size) {
+    if (!fs_past_fetch_is_done(&o->fetch)) {
         struct kv_range_spec spec = c->range.spec;
-        spec.value_offset = o->offset;
+        spec.value_offset = o->fetch.offset;
         *fs_call_range(c) = spec;
         /* The timeout applies to each part. */
         fs_request_start(&c->request, fs_call_deadline_ns(c->fs, c->kind));
@@ -103,8 +71,8 @@ static void got_part(struct fs_call *c)
         return;
     }
     struct fs_vfile *f = fs_vfile_new(c->fs, FS_VFILE_VALUE, BYTES_NONE);
-    f->value = o->value;
-    o->value = NULL;
+    f->value = o->fetch.value;
+    o->fetch.value = NULL;
     c->file.keep_cache = fs_past_cache_s(c->fs) > 0;
     fs_vfile_reply_open(c->req, &c->file, f);
     fs_call_replied(c);
@@ -118,7 +86,7 @@ static void open_file(fuse_req_t req, const struct fs_vnode *v,
         return;
     }
     struct opening *o = xmalloc(sizeof *o);
-    *o = (struct opening){.fs = c->fs, .may_share = true};
+    *o = (struct opening){.fs = c->fs};
     fs_call_keep(c, o, free_opening);
     if (v->attr.st_size > FS_VALUE_PART_MAX && !c->fs->plain) {
         c->range.spec.value_max = FS_VALUE_PART_MAX;

@@ -2,9 +2,11 @@
 
 #include "fs/control/log_lines.h"
 
+#include <errno.h>
 #include <stdlib.h>
 
 #include "fs/control/changelog_text.h"
+#include "fs/control/line_filter.h"
 #include "fs/control/past_values.h"
 #include "fs/core/serialize.h"
 #include "lib/base/json.h"
@@ -12,10 +14,7 @@
 
 #define RETRY_NS 20000000LL
 /* A step takes this many bytes of a value, and may write six times as many. */
-#define STEP_MAX ((size_t)32 << 10)
-/* A shorter rest of a part is fetched again, because it may hold neither a
- * whole character nor a whole group of base64. */
-#define STEP_MIN          8
+#define STEP_MAX          ((size_t)32 << 10)
 #define IDLE_CAPACITY_MAX ((size_t)4 << 10) /* of an empty input */
 
 struct record {
@@ -34,20 +33,21 @@ enum phase { AT_HEAD, CHECKS_UTF8, WRITES_TEXT, WRITES_BASE64 };
 
 struct fs_log_lines {
     struct fs *fs;
+    const struct fs_reader *reader;
     /* NULL if this was freed while its request was in flight. */
     void (*progress)(void *arg);
     void *arg;
     struct buf records;
     uint64_t done; /* bytes of `records` whose lines are written */
-    enum status status;
+    int error;
+    bool has_watch_ended;
 
     /* The progress with the first record. */
     enum phase phase;
     uint64_t offset; /* in its value */
 
-    struct buf part; /* the bytes of that value from part_offset on */
-    uint64_t part_offset;
-    struct buf key; /* for the request, because `records` moves */
+    struct fs_past_fetch fetch; /* of that value, if the record lacks it */
+    struct buf key;             /* for the request, because `records` moves */
     struct fs_request request;
 };
 
@@ -97,7 +97,7 @@ static void drop_records(struct fs_log_lines *l, size_t end)
     const size_t left = l->records.size - end;
     l->done = end;
     l->phase = AT_HEAD;
-    buf_fini(&l->part);
+    fs_past_fetch_reset(l->fs, &l->fetch);
     if (left == 0 && l->records.capacity > IDLE_CAPACITY_MAX) {
         buf_fini(&l->records);
         l->done = 0;
@@ -117,7 +117,7 @@ static void send_read(struct fs_log_lines *l, int64_t revision)
         (struct kv_range_spec){.keys = {.key = buf_bytes(&l->key)},
                                .revision = revision,
                                .serializable = true,
-                               .value_offset = l->offset,
+                               .value_offset = l->fetch.offset,
                                .value_max = FS_VALUE_PART_MAX};
     /* A remote mount's copy of the keys has only whole values. */
     l->request.kv = l->fs->options.original;
@@ -130,34 +130,24 @@ static void retry(struct fs_request *request)
               request->range.spec.revision);
 }
 
-/* Whether these bytes, from l->offset on, are enough for a step. */
-static bool is_enough(const struct fs_log_lines *l, const struct record *r,
-                      struct bytes part)
-{
-    return part.size >= STEP_MIN || l->offset + part.size >= r->size;
-}
-
-static enum status take_part(struct fs_log_lines *l,
-                             const struct kv_range_result *result)
+/* Returns 0 or an errno. */
+static int take_part(struct fs_log_lines *l,
+                     const struct kv_range_result *result)
 {
     struct record r;
     (void)first_record(l, &r);
     const struct kv_item *item = result->items;
     if (result->items_count == 0 || item->mod_revision != r.revision ||
         item->value_size != r.size || item->value_sum != r.sum) {
-        return ST_COMPACTED; /* or the cluster was restored */
+        return ESTALE; /* it is compacted, or the cluster was restored */
     }
-    const struct bytes part = fs_value_part(result, l->offset);
-    buf_clear(&l->part);
-    buf_append(&l->part, part);
-    l->part_offset = l->offset;
-    return is_enough(l, &r, part) ? ST_OK : ST_IO;
+    return fs_past_fetch_add(l->fs, &l->fetch, l->reader->credentials.uid,
+                             result);
 }
 
 static void destroy(struct fs_log_lines *l)
 {
     buf_fini(&l->records);
-    buf_fini(&l->part);
     buf_fini(&l->key);
     free(l);
 }
@@ -177,31 +167,24 @@ static void on_response(struct fs_request *request, enum status st)
         container_of(request, struct fs_log_lines, request);
     if (l->progress == NULL) {
         destroy(l);
+    } else if (st == ST_FUTURE_REVISION && l->has_watch_ended) {
+        send_read(l, 0); /* take_part() notices a restored cluster */
     } else if (st == ST_FUTURE_REVISION || st == ST_NO_LEADER ||
                st == ST_TIMEOUT || st == ST_TOO_MANY) {
         fs_request_back_off(request, RETRY_NS);
     } else if (st == ST_COMPACTED && request->range.spec.revision != 0) {
         send_read(l, 0); /* the key may still have that version */
     } else {
-        l->status = st == ST_OK ? take_part(l, &request->range.result) : st;
+        l->error = st == ST_OK ? take_part(l, &request->range.result)
+                               : status_errno(st);
+        if (l->error != 0) {
+            fs_past_fetch_reset(l->fs, &l->fetch);
+        }
         l->progress(l->arg);
     }
 }
 
 /* --- writing --- */
-
-/* Returns the bytes of the value from l->offset on that are in memory. */
-static struct bytes known_bytes(const struct fs_log_lines *l,
-                                const struct record *r)
-{
-    if (r->value.size == r->size) {
-        return fs_slice(r->value, l->offset, STEP_MAX);
-    }
-    return l->offset < l->part_offset
-               ? BYTES_NONE
-               : fs_slice(buf_bytes(&l->part), l->offset - l->part_offset,
-                          STEP_MAX);
-}
 
 /* Shortens the bytes so that the next step can start where they end. */
 static struct bytes whole_units(enum phase phase, struct bytes b)
@@ -241,29 +224,32 @@ static bool write_value(struct fs_log_lines *l, const struct record *r,
 
 bool fs_log_lines_step(struct fs_log_lines *l, bool may_fetch, struct buf *to)
 {
-    if (fs_log_lines_is_empty(l) || l->status != ST_OK ||
+    if (fs_log_lines_is_empty(l) || l->error != 0 ||
         fs_request_is_busy(&l->request)) {
         return false;
     }
     struct record r;
     const size_t end = first_record(l, &r);
-    const size_t size_before = to->size;
-    const struct bytes b =
-        l->phase == AT_HEAD ? BYTES_NONE : known_bytes(l, &r);
-    bool is_at_tail = !r.has_value;
-    if (l->phase == AT_HEAD) {
-        buf_append(to, r.head);
-        l->phase = CHECKS_UTF8;
-        l->offset = 0;
-    } else if (is_enough(l, &r, b)) {
-        is_at_tail = write_value(l, &r, b, to);
-    } else {
+    if (fs_past_fetch_is_done(&l->fetch)) {
+        r.value = payload_bytes(l->fetch.value->payload);
+    } else if (r.value.size < r.size) {
         if (may_fetch) {
             buf_clear(&l->key);
             buf_append(&l->key, r.key);
             send_read(l, r.revision);
         }
         return false;
+    }
+    const size_t size_before = to->size;
+    struct bytes b = BYTES_NONE;
+    bool is_at_tail = !r.has_value;
+    if (l->phase == AT_HEAD) {
+        buf_append(to, r.head);
+        l->phase = CHECKS_UTF8;
+        l->offset = 0;
+    } else {
+        b = fs_slice(r.value, l->offset, STEP_MAX);
+        is_at_tail = write_value(l, &r, b, to);
     }
     if (is_at_tail) {
         buf_append(to, r.tail);
@@ -276,12 +262,14 @@ bool fs_log_lines_step(struct fs_log_lines *l, bool may_fetch, struct buf *to)
 /* --- the interface --- */
 
 struct fs_log_lines *fs_log_lines_new(struct fs *fs,
+                                      const struct fs_reader *reader,
                                       void (*progress)(void *arg), void *arg)
 {
     static const struct fs_request_ops ops = {
         .done = on_response, .retry = retry, .abandoned = abandoned};
     struct fs_log_lines *l = xmalloc(sizeof *l);
-    *l = (struct fs_log_lines){.fs = fs, .progress = progress, .arg = arg};
+    *l = (struct fs_log_lines){
+        .fs = fs, .reader = reader, .progress = progress, .arg = arg};
     fs_request_init(&l->request, fs, &ops);
     return l;
 }
@@ -292,6 +280,7 @@ void fs_log_lines_free(struct fs_log_lines *l)
         return;
     }
     fs_request_abandon(&l->request);
+    fs_past_fetch_reset(l->fs, &l->fetch);
     l->progress = NULL;
     if (!l->request.sent) {
         destroy(l);
@@ -310,19 +299,35 @@ bool fs_log_lines_is_empty(const struct fs_log_lines *l)
 
 size_t fs_log_lines_bytes(const struct fs_log_lines *l)
 {
-    return l->records.size + l->part.capacity;
+    return l->records.size;
 }
 
-enum status fs_log_lines_status(const struct fs_log_lines *l)
+void fs_log_lines_note_end(struct fs_log_lines *l)
 {
-    return l->status;
+    l->has_watch_ended = true;
 }
 
-/* The new process fetches the part again, and so also repeats an error. */
+int fs_log_lines_take_error(struct fs_log_lines *l)
+{
+    const int error = l->error;
+    l->error = 0;
+    return error;
+}
+
+/* If a value has not fully arrived, the new process fetches it again. */
 void fs_log_lines_carry(struct fs_carry *c, struct fs_log_lines *l)
 {
     CARRY(c, l->records);
     CARRY(c, l->done);
     CARRY(c, l->phase);
     CARRY(c, l->offset);
+    CARRY(c, l->has_watch_ended);
+    struct payload *value =
+        fs_past_fetch_is_done(&l->fetch) ? l->fetch.value->payload : NULL;
+    CARRY(c, value);
+    if (c->loads && value != NULL) {
+        l->fetch.value = fs_past_value_restore(c->fs, payload_bytes(value));
+        l->fetch.offset = value->size;
+        payload_drop(value);
+    }
 }

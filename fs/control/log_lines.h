@@ -2,8 +2,8 @@
  *
  * A change waits here as a *record*, which has its line without the value. The
  * record has the value too, unless that is large. A large value is read from
- * the store in parts, twice: first to find out whether it is UTF-8, on which
- * the name of its field depends, and then to write it. */
+ * the store in parts when its line is due. The line begins only once all parts
+ * have arrived, so that an error never leaves the reader with half a line. */
 #ifndef FS_CONTROL_LOG_LINES_H
 #define FS_CONTROL_LOG_LINES_H
 
@@ -19,19 +19,25 @@ void fs_log_record(const struct kv_event *e, enum fs_log_value value,
                    struct buf *to);
 
 struct fs_log_lines;
-/* progress() is called when a part has arrived or cannot be read, never from
- * inside one of these functions. */
+struct fs_reader;
+/* `reader` is borrowed. progress() is called when a part has arrived or cannot
+ * be read, never from inside one of these functions. */
 struct fs_log_lines *fs_log_lines_new(struct fs *fs,
+                                      const struct fs_reader *reader,
                                       void (*progress)(void *arg), void *arg);
 void fs_log_lines_free(struct fs_log_lines *l); /* accepts NULL */
 /* The buffer to which records are appended. */
 struct buf *fs_log_lines_input(struct fs_log_lines *l);
+/* Says that the log's watch has ended, as it does when the cluster is restored.
+ * A fetch then stops waiting for a revision that the store does not have. */
+void fs_log_lines_note_end(struct fs_log_lines *l);
 
 bool fs_log_lines_is_empty(const struct fs_log_lines *l);
-/* The memory of the waiting records and of a fetched part. */
+/* The memory of the waiting records. */
 size_t fs_log_lines_bytes(const struct fs_log_lines *l);
-/* Returns ST_OK, or the error that stopped the output, such as ST_COMPACTED. */
-enum status fs_log_lines_status(const struct fs_log_lines *l);
+/* Returns 0, or the errno with which fetching a value has failed, such as
+ * ESTALE after a compaction. The next step then tries again. */
+int fs_log_lines_take_error(struct fs_log_lines *l);
 
 /* Does one step, which may append to `to`, and charges its cost (work.h).
  * Returns false if nothing is left, or the step needs a part from the store.

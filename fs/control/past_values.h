@@ -1,5 +1,6 @@
-/* The values of the open files in .keelfs/at. Equal values are in memory once
- * (fs-F37), and count against the share of the user that opened them first.
+/* The values of the open files in .keelfs/at, and the large values that change
+ * logs are writing. Equal values are in memory once (fs-F37), and count against
+ * the share of the user that read them first.
  *
  * A large value is read from the store in parts, so that no iteration of the
  * event loop handles all of it. */
@@ -13,10 +14,6 @@
  */
 #define FS_VALUE_PART_MAX (256U << 10)
 
-/* Returns the bytes of the result's only item from `offset` on. A store that
- * knows no parts returns the whole value. */
-struct bytes fs_value_part(const struct kv_range_result *r, uint64_t offset);
-
 struct fs_past_value {
     struct hmap_node node; /* in fs_vnodes.values */
     struct payload *payload;
@@ -26,17 +23,20 @@ struct fs_past_value {
     struct fs_held_memory held;
 };
 
-/* Returns a new reference to a value with this size and sum, which is probably
- * the wanted one, or NULL if the user's share has no room. The caller must pass
- * all of its bytes to fs_past_value_fill(). Without `may_share`, the value is a
- * new one. */
-struct fs_past_value *fs_past_value_take(struct fs *fs, uint32_t uid,
-                                         size_t size, uint32_t sum,
-                                         bool may_share);
-/* Adds the caller's next part. Returns false if the value has other bytes
- * there. */
-bool fs_past_value_fill(struct fs_past_value *v, size_t offset,
-                        struct bytes part);
+/* One reader's progress with a value. A zeroed struct is at the start. */
+struct fs_past_fetch {
+    struct fs_past_value *value; /* a reference; NULL before the first part */
+    size_t offset;               /* of the next part */
+    bool needs_own_copy; /* another value has the same size and checksum */
+};
+/* Takes the response to a read from f->offset on. Returns 0 or an errno, which
+ * is ENOMEM if the user's share has no room for the value. */
+int fs_past_fetch_add(struct fs *fs, struct fs_past_fetch *f, uint32_t uid,
+                      const struct kv_range_result *r);
+bool fs_past_fetch_is_done(const struct fs_past_fetch *f);
+/* Drops the value, and returns to the start. */
+void fs_past_fetch_reset(struct fs *fs, struct fs_past_fetch *f);
+
 /* Returns a reference to a whole value, for a handover. It never fails, and
  * counts the value as root's. */
 struct fs_past_value *fs_past_value_restore(struct fs *fs, struct bytes value);

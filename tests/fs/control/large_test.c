@@ -207,9 +207,25 @@ TEST(large, a_value_that_is_gone_ends_the_log)
     scoped_buf value = put_large("/f", zero, "");
     (void)fake_put(&r.kv, "/f", "new");
     fake_compact(&r.kv);
-    EXPECT_INT(read_some(&l), 0);
     EXPECT_INT(read_some(&l), ESTALE);
-    EXPECT_INT(l.lines, 0);
+    EXPECT_INT(read_some(&l), ESTALE);
+    EXPECT_INT(l.text.size, 0);
+    close_log(&l);
+    rig_end(&r);
+}
+
+TEST(large, a_line_that_has_begun_outlasts_its_value)
+{
+    rig_begin(&r, "");
+    struct log l = open_log(".keelfs/log/f");
+    scoped_buf value = put_large("/f", bytes_of("0123456\n"), "");
+    EXPECT_INT(read_some(&l), 0);
+    (void)fake_put(&r.kv, "/f", "new");
+    fake_compact(&r.kv);
+    rig_hand_over(&r, NULL);
+    read_lines(&l, 1);
+    EXPECT(strstr(buf_text(&l.text), "0123456\\n\"}\n") != NULL);
+    EXPECT_INT(r.fs->vnodes->values.count, 0);
     close_log(&l);
     rig_end(&r);
 }
