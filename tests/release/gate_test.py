@@ -22,12 +22,13 @@ KNOWN = "[race]\ntest = y: swap\ntext = placeholder\ncause = A stale list.\nmanu
 EVERYTHING = "build files run x y z"
 # Each job has the program with its name as an argument.
 SOURCES = {
-    "tests/x_test.py": '"See docs/UNREAD.md."\nopen("docs/X.md")\n@test()\ndef own(): open("docs/OWN.md")\n',
-    "tests/y_test.py": "import x_test\n",
+    "tests/x_test.py": '"See docs/UNREAD.md."\nimport rig\n@test()\ndef own(): open("docs/OWN.md")\n',
+    "tests/y_test.py": "import rig\n",
+    "tests/rig.py": 'open("docs/X.md")\n',
     "tests/z_test.py": 'run("child_test.py")\nrun("dist.py")\n',
     "packaging/dist.py": 'copy("docs/UNREAD.md")\n',
     "tests/child_test.py": '@test()\ndef own(): open("docs/PART-%s.md" % name)\n',
-    **dict.fromkeys(["docs/X.md", "docs/OWN.md", "docs/UNREAD.md", "docs/PART-1.md", "tests/z_test.c", "tests/rig.py"], ""),
+    **dict.fromkeys(["docs/X.md", "docs/OWN.md", "docs/UNREAD.md", "docs/PART-1.md", "tests/z_test.c"], ""),
 }
 
 
@@ -125,7 +126,7 @@ def checks_of_inputs():
     release()
     for path, repeated in (("docs/UNREAD.md", "files"), (known.PATH, "files"), ("docs/X.md", "files x y"),
                            ("docs/OWN.md", "files x"), ("docs/PART-1.md", "build files z"), ("docs/PART-2.md", "build files z"),
-                           ("tests/y_test.py", "files y"), ("tests/x_test.py", "files x y"),
+                           ("tests/y_test.py", "files y"), ("tests/x_test.py", "files x"),
                            ("tests/child_test.py", "build files z"), ("tests/z_test.c", "build files z"),
                            ("tests/rig.py", EVERYTHING), ("docs/picture.png", EVERYTHING), ("source", EVERYTHING)):
         commit(path)

@@ -31,10 +31,10 @@ def fingerprint(path):
     return path.lstat().st_mode, hashlib.sha256(content).hexdigest()
 
 
-def named_in(path, is_program):
+def named_in(path):
     """Returns patterns for the base names of the files that a Python file imports or has in a string.
-    A name that is put together from parts stands for all that fit. An imported file's tests do not run."""
-    modules, strings = mentions.parse(pathlib.Path(path).resolve(), with_tests=is_program)
+    A name that is put together from parts stands for all that fit."""
+    modules, strings = mentions.parse(pathlib.Path(path).resolve())
     return {module + ".py" for module in modules}, {PLACEHOLDER.sub("*", name) for name in FILE_NAME.findall(strings)}
 
 
@@ -57,17 +57,17 @@ class Tree:
     def named_by(self, job):
         """Returns the files in a job's command, and all that they name in turn."""
         arguments = {os.path.relpath(os.path.join(job.directory, word)) for word in job.command}
-        waiting, seen, found = {(path, True) for path in arguments & self.files.keys()}, set(), set()
+        waiting, seen, found = arguments & self.files.keys(), set(), set()
         while waiting:
-            path, is_program = waiting.pop()
-            seen.add((path, is_program))
+            path = waiting.pop()
+            seen.add(path)
             if path.endswith(".py"):
-                imported, quoted = named_in(path, is_program)
+                imported, quoted = named_in(path)
                 quoted = {name for name in quoted if not (path in INSTALLERS and matches(name, PAGES))}
                 found |= self.named(quoted)
                 started = self.named(quoted - {"*.py"})  # a walk over all Python files only reads them
-                waiting |= ({(other, False) for other in self.named(imported)} | {(other, True) for other in started}) - seen
-        return found | {path for path, _ in seen}
+                waiting |= (self.named(imported) | started) - seen
+        return found | seen
 
     def read_by(self, job):
         named = self.named_by(job)

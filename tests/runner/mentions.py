@@ -7,23 +7,19 @@ import re
 
 TESTS = pathlib.Path(__file__).resolve().parents[1]
 FILES = list(TESTS.rglob("*.py"))
+PACKAGE = re.compile(r"^(harness|torture)\.")
 WORD = re.compile(r"[\w-]+")
 
 
-def is_test(statement):
-    return any(re.match(r"(tap\.)?test\(", ast.unparse(call)) for call in getattr(statement, "decorator_list", []))
-
-
 @functools.cache
-def parse(path, with_tests=True):
+def parse(path):
     """Returns the modules that a file imports, and the text of its strings other than docstrings."""
-    statements = ast.parse(path.read_text(encoding="utf-8")).body
-    nodes = [node for statement in statements if with_tests or not is_test(statement) for node in ast.walk(statement)]
+    nodes = list(ast.walk(ast.parse(path.read_text(encoding="utf-8"))))
     docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
     modules = [alias.name for node in nodes if isinstance(node, ast.Import) for alias in node.names]
     modules += [node.module + "." + alias.name for node in nodes if isinstance(node, ast.ImportFrom) for alias in node.names]
     strings = [str(node.value) for node in nodes if isinstance(node, ast.Constant) and node not in docstrings]
-    return {module.removeprefix("harness.").split(".")[0] for module in modules}, " ".join(strings)
+    return {PACKAGE.sub("", module).split(".")[0] for module in modules}, " ".join(strings)
 
 
 @functools.cache
