@@ -39,10 +39,12 @@
 #define WINDOW_SCARCE ((size_t)32 << 10) /* above FS_LOGS_BYTES_MAX */
 /* A remote mount's watch cannot pause within a revision, which may rename any
  * number of files. So a value is kept only if the waiting changes then have no
- * more than KEPT_MAX bytes, or if it is tiny. Other values are fetched later.
- */
-#define KEPT_MAX (2 * UNREAD_MAX)
-#define TINY_MAX 256
+ * more than KEPT_MAX bytes, or if it is tiny. Other values are fetched later,
+ * at a round trip each. The lower limit is for large values, and for all while
+ * memory is scarce. */
+#define KEPT_MAX       ((size_t)64 << 20)
+#define KEPT_MAX_LOWER (2 * UNREAD_MAX)
+#define TINY_MAX       256
 /* The most bytes of lines that are permission-checked for one read. */
 #define BATCH_MAX ((size_t)16 << 10)
 #define POLL_NS   10000000LL
@@ -157,7 +159,10 @@ static enum fs_log_value value_of(const struct fs_log *l,
     if (e->type != KV_EVENT_PUT || !l->has_values) {
         return FS_LOG_NO_VALUE;
     }
-    const bool fits = size <= TINY_MAX || waiting_bytes(l) + size <= KEPT_MAX;
+    const size_t most = size >= KV_LARGE_VALUE_MIN || is_memory_scarce(l)
+                            ? KEPT_MAX_LOWER
+                            : KEPT_MAX;
+    const bool fits = size <= TINY_MAX || waiting_bytes(l) + size <= most;
     return size >= e->item.value_size && fits ? FS_LOG_HAS_VALUE
                                               : FS_LOG_FETCH_VALUE;
 }
@@ -474,9 +479,13 @@ static void wait_for_text(struct fs_call *c, struct fs_log *l)
     const bool is_caught_up = is_drained(l) && l->taken == 0 &&
                               l->state == WATCHING &&
                               kv_watched(l->fs->kv, &l->watch) >= l->until;
+    /* A member has each value at hand. A remote mount may be in an outage. */
+    const bool would_block =
+        is_drained(l) ||
+        (fs_is_remote(l->fs) && fs_log_lines_is_fetching(l->lines));
     if (l->grows && is_caught_up) {
         fs_reply_bytes(c, BYTES_NONE);
-    } else if (((c->file.flags & O_NONBLOCK) != 0 && is_drained(l)) ||
+    } else if (((c->file.flags & O_NONBLOCK) != 0 && would_block) ||
                calls_are_scarce(l->fs)) {
         fs_reply_errno(c, EAGAIN);
     } else {
@@ -582,6 +591,20 @@ static struct fs_log *find_followed(struct fs *fs, const struct fs_vnode *v,
     return found;
 }
 
+/* Returns the offset after the last whole line that is unread. If there is
+ * none, it returns the end of the text, so that tail(1) reads on in a long
+ * line. */
+static uint64_t end_of_lines(const struct fs_log *l)
+{
+    const struct bytes text = buf_bytes(&l->file->text);
+    const struct bytes unread =
+        fs_slice(text, l->read_end - l->offset, SIZE_MAX);
+    const uint8_t *last =
+        unread.size > 0 ? memrchr(unread.data, '\n', unread.size) : NULL;
+    return l->offset +
+           (last != NULL ? (size_t)(last + 1 - text.data) : text.size);
+}
+
 /* Returns the size of a log. A process that has the log open gets the real
  * size, whether it asks by descriptor or by path, and is then assumed to follow
  * the log like a growing file. All other callers get size 0, as in /proc. */
@@ -605,7 +628,7 @@ static uint64_t size_of(fuse_req_t req, const struct fs_vnode *v,
         write_text(l, false);
     }
     l->until = status.header.revision;
-    return l->offset + l->file->text.size;
+    return end_of_lines(l);
 }
 
 const struct fs_vnode_ops fs_log_ops = {.may = fs_past_may,

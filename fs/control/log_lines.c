@@ -233,7 +233,7 @@ bool fs_log_lines_step(struct fs_log_lines *l, bool may_fetch, struct buf *to)
     if (fs_past_fetch_is_done(&l->fetch)) {
         r.value = payload_bytes(l->fetch.value->payload);
     } else if (r.value.size < r.size) {
-        if (may_fetch) {
+        if (may_fetch || l->fetch.value != NULL) {
             buf_clear(&l->key);
             buf_append(&l->key, r.key);
             send_read(l, r.revision);
@@ -295,6 +295,11 @@ struct buf *fs_log_lines_input(struct fs_log_lines *l)
 bool fs_log_lines_is_empty(const struct fs_log_lines *l)
 {
     return l->done >= l->records.size;
+}
+
+bool fs_log_lines_is_fetching(const struct fs_log_lines *l)
+{
+    return fs_request_is_busy(&l->request);
 }
 
 size_t fs_log_lines_bytes(const struct fs_log_lines *l)

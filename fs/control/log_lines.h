@@ -33,6 +33,7 @@ struct buf *fs_log_lines_input(struct fs_log_lines *l);
 void fs_log_lines_note_end(struct fs_log_lines *l);
 
 bool fs_log_lines_is_empty(const struct fs_log_lines *l);
+bool fs_log_lines_is_fetching(const struct fs_log_lines *l);
 /* The memory of the waiting records. */
 size_t fs_log_lines_bytes(const struct fs_log_lines *l);
 /* Returns 0, or the errno with which fetching a value has failed, such as
@@ -41,7 +42,8 @@ int fs_log_lines_take_error(struct fs_log_lines *l);
 
 /* Does one step, which may append to `to`, and charges its cost (work.h).
  * Returns false if nothing is left, or the step needs a part from the store.
- * That is then requested if `may_fetch` is set. */
+ * That is then requested if `may_fetch` is set, or earlier parts have arrived.
+ */
 bool fs_log_lines_step(struct fs_log_lines *l, bool may_fetch, struct buf *to);
 
 struct fs_carry;

@@ -210,7 +210,7 @@ struct kv_watch {
     void *state;
 };
 
-#define KV_LARGE_VALUE_MIN ((uint64_t)64 << 10)
+#define KV_LARGE_VALUE_MIN ((uint64_t)1 << 20)
 
 /* Whether the watch's next call continues the last revision of these events. */
 static inline bool kv_watch_is_midway(const struct kv_watch *watch,

@@ -131,6 +131,29 @@ TEST(large, a_value_is_written_as_it_is_read)
     rig_end(&r);
 }
 
+/* tail(1) reads up to the size. */
+TEST(large, the_size_of_a_log_ends_at_a_line)
+{
+    static const uint8_t zeros[20000];
+    rig_begin(&r, "");
+    struct log l = open_log(".keelfs/log/f");
+    for (size_t i = 0; i < 20; i++) {
+        (void)fake_put_bytes(&r.kv, bytes_of("/f"),
+                             (struct bytes){zeros, sizeof zeros});
+    }
+    rig_run(&r);
+    const struct fuse_getattr_in in = {.getattr_flags = FUSE_GETATTR_FH,
+                                       .fh = l.handle};
+    struct fuse_attr_out out;
+    (void)rig_ask(&r, FUSE_GETATTR, l.node, &in, sizeof in, NULL, 0);
+    memcpy(&out, await_reply()->body, sizeof out);
+    read_lines(&l, 20);
+    EXPECT(out.attr.size > 0 && out.attr.size < l.text.size);
+    EXPECT_INT(l.text.data[out.attr.size - 1], '\n');
+    close_log(&l);
+    rig_end(&r);
+}
+
 TEST(large, a_log_without_values_fetches_none)
 {
     rig_begin(&r, "");

@@ -329,6 +329,23 @@ def log_readers_survive_a_restart_but_not_a_new_history(base):
     server.close()
 
 
+@test(limit=120)
+def a_nonblocking_log_reader_is_not_held_up_by_an_outage(base):
+    server, mount = mounted(base, "keelfs")
+    large, small = open_log(mount.root, "log/large"), open_log(mount.root, "log/small")
+    calls.put(mount.root + "/large", b"x" * (2 << 20))  # the log fetches it only when it is read
+    calls.put(mount.root + "/small", b"x")
+    read_log(small, 1)
+    server.stop()
+    expect_equal(calls.errno_of(os.read, large, 100), "EAGAIN", "a read in the outage")
+    server.start()
+    expect_equal([len(line["value"]) for line in read_log(large, 1)[0]], [2 << 20])
+    for log in (large, small):
+        os.close(log)
+    expect_equal(remote.end(mount), 0, "exit status")
+    server.close()
+
+
 @test(limit=60)
 def a_prefix_is_all_that_is_shown(base):
     server = standalone(base=base, kind="etcd")
