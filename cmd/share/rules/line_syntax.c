@@ -86,6 +86,18 @@ static bool is_ttl_or_class(struct bytes field)
            is_word(field, "CH") || is_word(field, "HS");
 }
 
+/* The data has seven fields, or continues on further lines in parentheses. That
+ * tells it from "server soa 10.0.0.5:80 check". */
+static bool is_soa_data(struct bytes rest)
+{
+    const bool continues = up_to_any(rest, "(").size < rest.size;
+    size_t fields = 0;
+    while (take_field(&rest).size > 0) {
+        fields++;
+    }
+    return continues || fields >= 7;
+}
+
 /* The owner's name, the TTL and the class may each be missing. */
 bool line_is_soa(struct bytes line)
 {
@@ -98,5 +110,5 @@ bool line_is_soa(struct bytes line)
             field = take_field(&line);
         } while (is_ttl_or_class(field));
     }
-    return is_word(field, "SOA") && take_field(&line).size > 0;
+    return is_word(field, "SOA") && is_soa_data(line);
 }

@@ -15,10 +15,12 @@ enum line_break { BREAK_NONE, BREAK_LF, BREAK_CRLF };
 struct line {
     struct bytes words; /* without the line break */
     enum line_break end;
+    /* In the base, if an edit has changed only this line's break. */
+    enum line_break changed_end;
 };
 
 struct lines {
-    const struct line *all;
+    struct line *all;
     size_t count;
 };
 
@@ -47,7 +49,7 @@ struct hunks {
 static struct line take_line(struct bytes *text)
 {
     const uint8_t *lf = memchr(text->data, '\n', text->size);
-    struct line line = {*text, BREAK_NONE};
+    struct line line = {.words = *text};
     if (lf == NULL) {
         *text = BYTES_NONE;
         return line;
@@ -89,6 +91,13 @@ static bool read_text(struct arena *arena, struct bytes data, struct text *ret)
     return true;
 }
 
+static void note_changed_end(struct line *of_base, enum line_break edited)
+{
+    if (edited != BREAK_NONE && edited != of_base->end) {
+        of_base->changed_end = edited;
+    }
+}
+
 static void add_hunks(struct arena *arena, const struct text *base,
                       const struct text *edit, bool is_second, struct hunks *to)
 {
@@ -109,6 +118,9 @@ static void add_hunks(struct arena *arena, const struct text *base,
             to->all =
                 arena_grow(arena, to->all, to->count, &to->capacity, sizeof h);
             to->all[to->count++] = h;
+        }
+        if (i < old.count && k < now.count) {
+            note_changed_end(&base->lines.all[i], edit->lines.all[k].end);
         }
     }
 }
@@ -286,8 +298,10 @@ static void put_lines(struct output *out, struct lines lines, size_t start,
         const struct line *line = &lines.all[i];
         put_pending_break(out);
         buf_append(out->to, line->words);
+        const enum line_break own =
+            line->changed_end != BREAK_NONE ? line->changed_end : line->end;
         out->pending = out->converted != BREAK_NONE ? out->converted
-                       : line->end != BREAK_NONE    ? line->end
+                       : own != BREAK_NONE          ? own
                                                     : out->usual;
     }
 }

@@ -170,6 +170,8 @@ TEST(merge, a_dns_zone_is_never_merged)
     expect_appends("a.\t1h in\tsoa ns root (\n1 )\n", "a A 1", "b A 2", false);
     expect_appends("$ORIGIN a.\n  SOA ns root (\n", "a A 1", "b A 2", false);
     expect_appends("; SOA and NS\nnotify the SOA host\n", "a 1", "b 2", true);
+    expect_appends("10.0.0.5 soa soa.example.com\n", "a 1", "b 2", true);
+    expect_appends("server soa 10.0.0.5:80 check\n", "a 1", "b 2", true);
 }
 
 TEST(merge, a_missing_last_line_break_is_a_change_of_its_own)
@@ -194,6 +196,10 @@ TEST(merge, line_breaks_neither_conflict_nor_double_a_line)
     expect_merge((struct texts){"a\r\nb\nc\n", "a\r\nB\nc\n", "a\r\nb\nC\r\n"},
                  "a\r\nB\nC\r\n");
     expect_merge((struct texts){"a\nb\n", "a\r\nb\r\n", "a\nb"}, "a\r\nb");
+    /* One of two stray carriage returns is removed. */
+    expect_merge(
+        (struct texts){"a\r\nb\r\nc\n", "a\nb\r\nc\n", "a\r\nb\r\nC\n"},
+        "a\nb\r\nC\n");
 }
 
 TEST(merge, a_binary_file_is_never_merged)
