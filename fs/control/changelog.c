@@ -591,6 +591,19 @@ static struct fs_log *find_followed(struct fs *fs, const struct fs_vnode *v,
     return found;
 }
 
+/* `tail -n 1` reads only up to the size, so a backlog of a few megabytes is
+ * written at once, if this iteration can afford that. */
+static void write_backlog(struct fs_log *l)
+{
+    struct buf *text = &l->file->text;
+    bool has_more = !is_memory_scarce(l);
+    while (has_more && l->offset + text->size < l->read_end + UNREAD_MAX &&
+           !fs_work_is_overdrawn(l->fs)) {
+        has_more = fs_log_lines_step(l->lines, true, text);
+    }
+    write_text(l, false);
+}
+
 /* Returns the offset after the last whole line that is unread. If there is
  * none, it returns the end of the text, so that tail(1) reads on in a long
  * line. */
@@ -625,7 +638,7 @@ static uint64_t size_of(fuse_req_t req, const struct fs_vnode *v,
         /* The size counts only the text of lines that have passed the
          * permission check. */
         check_lines(l, BATCH_MAX);
-        write_text(l, false);
+        write_backlog(l);
     }
     l->until = status.header.revision;
     return end_of_lines(l);

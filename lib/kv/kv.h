@@ -169,7 +169,7 @@ struct kv_watch {
     /* Extension: values may be left out, except those of lock records. */
     bool no_values;
     /* Extension: the same, but only for values of KV_LARGE_VALUE_MIN bytes or
-     * more. */
+     * more, and for those of 64 KiB or more once a call has 4 MiB of values. */
     bool no_large_values;
     /* Extension, not with `first` or `with_locks`: a revision with very many
      * events may take several calls (kv_watch_is_midway()). */

@@ -207,6 +207,7 @@ void store_watch(struct store *s, struct kv_watch *watch)
     w->no_puts = watch->no_puts;
     /* Either way, only large values are left out here. */
     w->no_values = watch->no_values || watch->no_large_values;
+    w->takes_medium_values = watch->no_large_values && !watch->no_values;
     w->with_locks = watch->with_locks && !keys_single(&watch->keys);
     w->splits = watch->splits && !w->with_locks && !watch->first;
     w->position = w->splits ? watch->position : 0;
@@ -241,7 +242,7 @@ enum status watcher_read(struct store *s, const struct watcher *w, int64_t last,
     const struct changes_bounds bounds = {
         .keys = &w->keys,
         .with_locks = w->with_locks,
-        .lists = w->no_values,
+        .lists = w->no_values && !w->takes_medium_values,
         .yields_from = watcher_yields_from(&s->hub, w),
         .seen_max = s->options.watch_changes_max,
         .bytes_max = HUB_CATCH_UP_BYTES,

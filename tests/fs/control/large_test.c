@@ -137,7 +137,7 @@ TEST(large, the_size_of_a_log_ends_at_a_line)
     static const uint8_t zeros[20000];
     rig_begin(&r, "");
     struct log l = open_log(".keelfs/log/f");
-    for (size_t i = 0; i < 20; i++) {
+    for (size_t i = 0; i < 60; i++) {
         (void)fake_put_bytes(&r.kv, bytes_of("/f"),
                              (struct bytes){zeros, sizeof zeros});
     }
@@ -147,7 +147,7 @@ TEST(large, the_size_of_a_log_ends_at_a_line)
     struct fuse_attr_out out;
     (void)rig_ask(&r, FUSE_GETATTR, l.node, &in, sizeof in, NULL, 0);
     memcpy(&out, await_reply()->body, sizeof out);
-    read_lines(&l, 20);
+    read_lines(&l, 60);
     EXPECT(out.attr.size > 0 && out.attr.size < l.text.size);
     EXPECT_INT(l.text.data[out.attr.size - 1], '\n');
     close_log(&l);

@@ -90,6 +90,19 @@ def a_log_of_changes_has_no_values(base):
 
 
 @test(limit=120)
+def a_log_has_medium_values_without_fetching_them(base):
+    """Each fetch costs a distant mount a round trip, and fails after a compaction."""
+    with Mounts(base) as m:
+        for root in m.roots:
+            with open(root + "/.keelfs/log/medium", "rb") as log, open(root + "/.keelfs/log/last", "rb") as last:
+                for key, value in (("/medium", "x" * 200000), ("/medium", "y"), ("/last", "z")):
+                    revision = call(m.server, "kv/put", key=encoded(key), value=encoded(value))["header"]["revision"]
+                changes(last, 1)
+                call(m.server, "kv/compaction", revision=revision, physical=True)
+                expect_equal([len(line["value"]) for line in changes(log, 2)], [200000, 1])
+
+
+@test(limit=120)
 def a_large_revision_arrives_whole(base):
     names = ["%s-%05d" % ("n" * 200, n) for n in range(KEYS)]
     expected = sorted([("DELETE", "/old/" + name) for name in names] + [("PUT", "/new/" + name) for name in names])
