@@ -15,7 +15,8 @@ def _range(a, **fields):
         **a.keys(), **bounds, **_flags(a, 0.2, "serializable keys_only count_only count_bounded group_itself"),
         **_flags(a, 0.6, "extended authors"), "limit": a.maybe(0.3, a.pick([1, 3, 4096])),
         "revision": a.maybe(0.3, a.revision()), "sort_order": a.maybe(0.2, a.pick([1, 2])),
-        "sort_target": a.maybe(0.2, a.pick([1, 2, 3, 4])), **fields})
+        "sort_target": a.maybe(0.2, a.pick([1, 2, 3, 4])), "value_max": a.maybe(0.2, a.pick([1, 65536])),
+        "value_offset": a.maybe(0.1, a.pick([1, 65536])), **fields})
 
 
 def _put(a):
@@ -157,7 +158,7 @@ def watch(a):
     number = a.maybe(0.3, 7)
     create = Message("WatchCreateRequest", **keys, start_revision=a.pick([None, 1, 1, a.revision()]), watch_id=number,
                      filters=a.maybe(0.2, [a.pick([0, 1])]), since_ns=a.maybe(0.2, a.time_ns()), last=a.maybe(0.2, 2),
-                     **_flags(a, 0.3, "progress_notify fragment no_values"),
+                     **_flags(a, 0.3, "progress_notify fragment no_values no_large_values splits"),
                      **_flags(a, 0.6, "prev_kv extended authors feed with_locks"))
     later = [a.maybe(0.5, {"progress_request": Message("WatchProgressRequest")}),
              a.maybe(0.2, {"cancel_request": Message("WatchCancelRequest", watch_id=number or 0)})]

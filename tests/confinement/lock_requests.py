@@ -25,7 +25,8 @@ def use_lease(a):
     return [_grant(a, a.pick([None, lease, a.lease()])), a.pick([
         _revoke(lease),
         Request("Lease/LeaseKeepAlive", Message("LeaseKeepAliveRequest", ID=lease)),
-        Request("Lease/LeaseTimeToLive", Message("LeaseTimeToLiveRequest", ID=lease, keys=a.chance(0.8))),
+        Request("Lease/LeaseTimeToLive", Message("LeaseTimeToLiveRequest", ID=lease, keys=a.chance(0.8),
+                                                 keys_max=a.maybe(0.3, 1))),
         Request("KV/Put", Message("PutRequest", key=a.own_file(), lease=lease)),
         Request("Lease/LeaseLeases", Message("LeaseLeasesRequest"))])]
 

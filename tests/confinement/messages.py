@@ -7,7 +7,7 @@ from harness import ROOT
 
 # The fields that only lib/proto/extension.h and api/services/cluster.c describe.
 EXTENSIONS = """
-message RangeRequest { bool group_itself = 1002; uint64 value_offset = 1003; int64 value_base = 1004;
+message RangeRequest { bool group_itself = 1002; int64 value_base = 1004;
   uint64 group_from = 1005; int64 time_ns = 1006; bytes scope = 1007; bytes scope_end = 1008; }
 message PutRequest { bool keep_lease = 1003; }
 message RequestOp { Move move = 1001; }
