@@ -413,6 +413,8 @@ def run(options, rig, before_each=None):
     with; rig.unhang() cuts a connection; rig.after() returns text when the
     surroundings are broken (the node died)."""
     chosen = [t for t in TESTS if _is_chosen(t, options.names)]
+    if options.names and not chosen:
+        sys.exit("no test has such a name; --list prints the names")
     print("TAP version 13")
     print("1..%d" % len(chosen), flush=True)
     failed = 0

@@ -50,6 +50,8 @@ class Declaration:
 def declared_in(path):
     for line in LINE.findall(path.read_text(encoding="utf-8")):
         try:
+            if not line.startswith('"'):
+                raise ValueError("begin with the program's name in double quotes")
             name, *words = shlex.split(line.replace("\n#", ""))
             yield Declaration(path, name, [word for word in words if "=" not in word],
                               **dict(word.split("=", 1) for word in words if "=" in word))
