@@ -48,7 +48,7 @@ CLIENT_BUGS = [
      "    r->tried |= !undone;"),
     # --- watches ---
     ("client-event-twice", "a resumed watch repeats its last revision",
-     "client/watch.c", ".item.mod_revision + 1;", ".item.mod_revision + !BUG;"),
+     "client/watch.c", "e->next++;", "e->next += !BUG;"),
     ("client-events-lost-in-failover", "the copy is verified at the newest revision",
      "client/mirror/feed.c", "m->is_intact ? m->revision : 0;",
      "!BUG && m->is_intact ? m->revision : 0;"),
