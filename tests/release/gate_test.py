@@ -40,7 +40,7 @@ def release(*arguments, **scripts):
     ran = pathlib.Path("ran")
     ran.write_text("")
     sys.argv[1:] = arguments
-    mentions.parse.cache_clear()
+    mentions.imports_and_strings.cache_clear()
     with contextlib.redirect_stdout(io.StringIO()) as output:
         try:
             status = gate.main(lambda: {"run": [job("run")], "one": [job("x"), job("y")],

@@ -11,15 +11,21 @@ PACKAGE = re.compile(r"^(harness|torture)\.")
 WORD = re.compile(r"[\w-]+")
 
 
-@functools.cache
 def parse(path):
     """Returns the modules that a file imports, and the text of its strings other than docstrings."""
+    imports, strings = imports_and_strings(path)
+    return {PACKAGE.sub("", name).split(".")[0] for name in imports}, strings
+
+
+@functools.cache
+def imports_and_strings(path):
+    """An import has its full name, such as harness.tap.expect."""
     nodes = list(ast.walk(ast.parse(path.read_text(encoding="utf-8"))))
     docstrings = {node.value for node in nodes if isinstance(node, ast.Expr)}
     modules = [alias.name for node in nodes if isinstance(node, ast.Import) for alias in node.names]
     modules += [node.module + "." + alias.name for node in nodes if isinstance(node, ast.ImportFrom) for alias in node.names]
     strings = [str(node.value) for node in nodes if isinstance(node, ast.Constant) and node not in docstrings]
-    return {PACKAGE.sub("", module).split(".")[0] for module in modules}, " ".join(strings)
+    return modules, " ".join(strings)
 
 
 @functools.cache
@@ -34,9 +40,11 @@ def sources(arguments):
     while waiting:
         path = waiting.pop()
         seen.add(path)
-        modules, _ = parse(path)
-        for candidates in map(files_of, modules):
-            waiting |= ({file for file in candidates if file.parent == path.parent} or candidates) - seen
+        for name in imports_and_strings(path)[0]:
+            package = PACKAGE.match(name)
+            folder = TESTS / package[1] if package else path.parent
+            candidates = files_of(PACKAGE.sub("", name).split(".")[0])
+            waiting |= ({file for file in candidates if file.parent == folder} or candidates) - seen
     return seen
 
 
