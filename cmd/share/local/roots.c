@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "cmd/share/local/records.h"
+#include "cmd/share/local/reserved.h"
 #include "lib/base/mount_table.h"
 #include "lib/base/path.h"
 #include "lib/base/safe_path.h"
@@ -59,48 +59,6 @@ bool roots_overlap(const char *one, const char *other)
     return path_is_within(one, other) || path_is_within(other, one);
 }
 
-static enum status check_local(const struct share_settings *s, const char *path,
-                               struct fault *reterr)
-{
-    const char *const needed[] = {
-        "/etc/keelfs",     "/etc/default/keelfs", SHARE_UNITS_DIR, "/usr/bin",
-        "/var/lib/keelfs", SHARE_RECORDS_DIR,     "/run/systemd"};
-    char point[PATH_MAX], shown[PATH_MAX];
-    for (size_t i = 0; i < count_of(needed); i++) {
-        if (roots_overlap(needed[i], path)) {
-            return fault_set(reterr, ST_INVALID,
-                             "cannot share %s, because keelfs itself needs %s: "
-                             "name the service's own files with --directory",
-                             path, needed[i]);
-        }
-    }
-    if (roots_overlap(s->mount, path) ||
-        (mount_table_find_path(path, point, shown) &&
-         strcmp(point, path) != 0)) {
-        return fault_set(reterr, ST_INVALID,
-                         "cannot share %s, because it overlaps a keelfs mount: "
-                         "name a local path with --directory, or replace a "
-                         "link to the mount by a copy",
-                         path);
-    }
-    return ST_OK;
-}
-
-/* An agent replaces its directory by a link to a release, which a share would
- * join, and so overwrite. */
-static enum status check_undeployed(const struct share_settings *s, size_t root,
-                                    const char *real, struct fault *reterr)
-{
-    char agents[PATH_MAX];
-    return path_is_within(real, path_join(share_machine_root(),
-                                          "var/lib/keelfs-agent", agents))
-               ? fault_set(reterr, ST_INVALID,
-                           "cannot share %s, because an agent deploys it: run "
-                           "'keelfs share --stop %s', or remove the agent",
-                           s->roots[root].local, s->name)
-               : ST_OK;
-}
-
 static enum status check_distinct(const struct ledger *l, size_t root,
                                   bool is_source, struct fault *reterr)
 {
@@ -133,9 +91,8 @@ enum status roots_find_local(const struct share_settings *s,
         st = roots_resolve_local(s->roots[i].local, real, reterr);
         if (st == ST_OK) {
             ret->roots[i].local = arena_text(arena, bytes_of(real));
-            st = check_local(s, real, reterr);
+            st = reserved_check(s, i, real, reterr);
         }
-        st = st == ST_OK ? check_undeployed(s, i, real, reterr) : st;
         st = st == ST_OK ? check_distinct(ret, i, false, reterr) : st;
     }
     return st;
