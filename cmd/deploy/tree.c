@@ -273,7 +273,7 @@ enum status tree_write(const struct release *r, int at, const char *path,
     }
     (void)close(top);
     if (error == 0) {
-        error = tree_sync(at);
+        error = dir_sync(at);
     }
     if (error != 0) {
         (void)tree_remove(at, safe_path_last(path));
@@ -310,17 +310,6 @@ bool tree_has(int top, const char *path)
         (void)close(at);
     }
     return has;
-}
-
-int tree_sync(int directory)
-{
-    const int fd = openat(directory, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (fd < 0) {
-        return errno;
-    }
-    const int error = fsync(fd) == 0 ? 0 : errno;
-    (void)close(fd);
-    return error;
 }
 
 bool tree_is_on_keelfs(const char *path, char ret_mount[PATH_MAX])

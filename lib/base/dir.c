@@ -70,6 +70,12 @@ bool dir_is_empty(struct dir *d, const char *except)
     return d->error == 0;
 }
 
+int dir_sync(int directory)
+{
+    scoped_dir dir = dir_open_at(directory, ".");
+    return dir.fd >= 0 && fsync(dir.fd) != 0 ? errno : dir.error;
+}
+
 static int remove_name(int at, const char *name, int flags)
 {
     return unlinkat(at, name, flags) == 0 || errno == ENOENT ? 0 : errno;

@@ -31,6 +31,9 @@ const char *dir_next(struct dir *d);
  * extended pattern of fnmatch() that may be "". */
 bool dir_is_empty(struct dir *d, const char *except);
 
+/* Syncs a directory, which may be open with O_PATH. Returns 0 or an errno. */
+int dir_sync(int directory);
+
 /* Removes a file or a tree as far as possible. It follows no symbolic link at
  * or below the last name of `path`, and enters no mount below it. Returns 0,
  * also if nothing is there, or the errno of the first failure. */

@@ -62,11 +62,11 @@ class Share(contextlib.AbstractContextManager):
         if kind is not None:
             tap.note("the share of %s has loaded %s:\n%s" % (self.directory, self.loads(), self.output()))
 
-    def spawn(self):
+    def spawn(self, program=None):
         with open(self.place + "/log", "a") as log:
-            self.process = subprocess.Popen([*self.wrap, rig.keelfs(), "sharing", "start", "web"], preexec_fn=os.setpgrp,
+            self.process = subprocess.Popen([*self.wrap, program or rig.keelfs(), "sharing", "start", "web"],
                                             env={**self.environment, "NOTIFY_SOCKET": self.place + "/notify"},
-                                            stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+                                            preexec_fn=os.setpgrp, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
 
     def kill(self):
         if self.process.poll() is None:

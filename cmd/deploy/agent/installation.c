@@ -224,7 +224,7 @@ enum status installation_switch(struct installation *i, const char *release,
     }
     if (error == 0) {
         read_link(i);
-        error = tree_sync(i->parent);
+        error = dir_sync(i->parent);
     }
     return error == 0 ? ST_OK
                       : fault_sys(reterr, error, "cannot switch the link '%s'",
@@ -480,7 +480,7 @@ static enum status replace_link(struct installation *i, struct fault *reterr)
                         ? move(i, from, directory)
                         : errno;
         }
-        if (error != 0 || (error = tree_sync(i->parent)) != 0) {
+        if (error != 0 || (error = dir_sync(i->parent)) != 0) {
             return fault_sys(reterr, error, "cannot replace '%s'", directory);
         }
         (void)unlinkat(i->parent, safe_path_last(from), 0);

@@ -1,56 +1,42 @@
-/* Installs files into a directory that is in use, and can undo that, even after
- * a crash or on a full disk.
+/* Lists the steps that install a release into a directory that is in use, and
+ * has installer.h apply them or take them back.
  *
- * The new files, the replaced files and the list of steps lie in a private
- * directory `name` inside the directory `home`, on the mount of `top`. Each
- * file is replaced by rename, and gets a new mtime, also when it is restored.
- * No path below `top` is resolved through a symbolic link. */
+ * The list lies in the stage. No path below the directory is resolved through a
+ * symbolic link. */
 #ifndef CMD_DEPLOY_AGENT_JOURNAL_H
 #define CMD_DEPLOY_AGENT_JOURNAL_H
 
+#include "cmd/common/installer.h"
 #include "cmd/deploy/release.h"
 
-enum journal_action {
-    JOURNAL_ADD = 'A',
-    JOURNAL_REPLACE = 'R', /* not for directories */
-    JOURNAL_REMOVE = 'X',  /* a directory stays unless it is empty */
-    JOURNAL_PROTECT = 'P'  /* sets a directory's owner and mode */
-};
-
 struct journal {
-    int top, home; /* borrowed; may be open with O_PATH */
-    const char *name;
-
-    /* The fields below are private to journal.c. */
-    int work;
+    struct stage_homes homes; /* `inside` has the directory that is changed */
+    int stage;                /* -1 until it is open */
     struct buf steps;
     size_t count;
 };
 
 /* Fails if the step is bound to fail, because of a mount or a file's
- * attributes. It needs only `top`, and changes nothing. */
-enum status journal_verify(struct journal *j, enum journal_action action,
+ * attributes. It changes nothing. */
+enum status journal_verify(struct journal *j, enum installer_action action,
                            const struct release_file *f,
                            struct fault *reterr) MUST_USE;
 
-/* Call journal_end() even after a failure. Fails if a journal exists. */
+/* Fails if a journal exists. */
 enum status journal_begin(struct journal *j, struct fault *reterr) MUST_USE;
 /* Prepares a step, and changes nothing yet. It uses the file's uid, gid and
  * labels. */
-enum status journal_prepare(struct journal *j, enum journal_action action,
+enum status journal_prepare(struct journal *j, enum installer_action action,
                             const struct release_file *f,
                             struct fault *reterr) MUST_USE;
-/* Performs the steps in order, durably. After a failure, call journal_undo().
+/* Performs the steps in order, durably. After a failure, undo them.
  */
 enum status journal_apply(struct journal *j, struct fault *reterr) MUST_USE;
-/* Frees memory. The journal stays on disk until one of the next two calls. */
-void journal_end(struct journal *j);
-
-/* These need only `top`, `home` and `name`, and succeed if there is no journal.
- */
-enum status journal_undo(const struct journal *j,
-                         struct fault *reterr) MUST_USE;
-enum status journal_discard(const struct journal *j,
-                            struct fault *reterr) MUST_USE;
+/* Deletes the journal that an earlier call of journal_begin() has left, if
+ * there is one, and first takes its steps back if `undoes` is set. */
+enum status journal_end(struct journal *j, bool undoes,
+                        struct fault *reterr) MUST_USE;
+/* Also closes the homes. The journal stays on disk. */
+void journal_close(struct journal *j);
 
 #endif

@@ -227,7 +227,7 @@ static int write_copies(int top, const struct plan *p,
     for (size_t n = files->count; error == 0 && n-- > 1;) {
         error = tree_protect(top, &files->files[n], TREE_COPY);
     }
-    return error == 0 ? tree_sync(top) : error;
+    return error == 0 ? dir_sync(top) : error;
 }
 
 enum status originals_keep(const struct installation *i, const struct plan *p,

@@ -53,7 +53,7 @@ enum status plan_result(const struct plan *p, struct release *ret,
                         struct fault *reterr) MUST_USE;
 
 /* Calls `step` for each step that turns `found` into that tree. */
-typedef enum status plan_step(struct journal *j, enum journal_action action,
+typedef enum status plan_step(struct journal *j, enum installer_action action,
                               const struct release_file *f,
                               struct fault *reterr);
 enum status plan_each_step(const struct plan *p, plan_step *step,

@@ -145,60 +145,41 @@ static void touch_changes(const struct installation *i, const struct plan *p)
 
 /* --- changing files in place --- */
 
-static enum status open_state(const struct installation *i, int *ret,
-                              struct fault *reterr)
+/* Call journal_close() even after a failure. */
+static enum status open_journal(const struct installation *i,
+                                struct journal *ret, struct fault *reterr)
 {
-    return safe_path_open(i->settings->state, O_PATH | O_DIRECTORY, 0, ret,
-                          reterr);
-}
-
-/* A journal begins inside the service's directory, so that its files can be
- * renamed into place. But some services load every file below their directory,
- * so it moves out before the reload. It stays if the state directory is on
- * another mount. */
-static void move_journal(const struct installation *i, const struct journal *j)
-{
-    int state;
-    if (open_state(i, &state, NULL) == ST_OK) {
-        if (renameat(j->home, j->name, state, JOURNAL) == 0) {
-            (void)tree_sync(state);
-            (void)tree_sync(j->home);
-        }
-        (void)close(state);
-    }
-}
-
-/* Calls `use` for both places in which the journal can be. */
-static enum status with_journal(const struct installation *i,
-                                enum status (*use)(const struct journal *j,
-                                                   struct fault *reterr),
-                                struct fault *reterr)
-{
-    struct journal j = {.name = i->journal};
-    enum status st = inspection_open(i, &j.top, reterr);
+    int top, state;
+    *ret = (struct journal){.homes = {{-1, i->journal}, {-1, JOURNAL}},
+                            .stage = -1};
+    enum status st = inspection_open(i, &top, reterr);
     if (st == ST_OK) {
-        j.home = j.top;
-        st = use(&j, reterr);
-        st = st == ST_OK ? open_state(i, &j.home, reterr) : st;
-        if (st == ST_OK) {
-            j.name = JOURNAL;
-            st = use(&j, reterr);
-            (void)close(j.home);
-        }
-        (void)close(j.top);
+        ret->homes.inside.directory = top;
+        st = safe_path_open(i->settings->state, O_PATH | O_DIRECTORY, 0, &state,
+                            reterr);
+        ret->homes.outside.directory = st == ST_OK ? state : -1;
+        st = st == ST_NOT_FOUND ? ST_OK : st;
     }
+    return st;
+}
+
+static enum status end_journal(const struct installation *i, bool undoes,
+                               struct fault *reterr)
+{
+    struct journal j;
+    enum status st = open_journal(i, &j, reterr);
+    st = st == ST_OK ? journal_end(&j, undoes, reterr) : st;
+    journal_close(&j);
     return st == ST_NOT_FOUND ? ST_OK : st;
 }
 
 enum status switchover_verify(const struct installation *i,
                               const struct plan *p, struct fault *reterr)
 {
-    struct journal j = {0};
-    enum status st = inspection_open(i, &j.top, reterr);
-    if (st == ST_OK) {
-        st = plan_each_step(p, journal_verify, &j, reterr);
-        (void)close(j.top);
-    }
+    struct journal j;
+    enum status st = open_journal(i, &j, reterr);
+    st = st == ST_OK ? plan_each_step(p, journal_verify, &j, reterr) : st;
+    journal_close(&j);
     return st;
 }
 
@@ -206,13 +187,9 @@ static enum status install(struct installation *i, const struct plan *p,
                            const char *release, struct local_record after_crash,
                            bool *ret_has_switched, struct fault *reterr)
 {
-    struct journal j = {.name = i->journal};
-    enum status st = inspection_open(i, &j.top, reterr);
-    if (st != ST_OK) {
-        return st;
-    }
-    j.home = j.top;
-    st = journal_begin(&j, reterr);
+    struct journal j;
+    enum status st = open_journal(i, &j, reterr);
+    st = st == ST_OK ? journal_begin(&j, reterr) : st;
     st = st == ST_OK ? plan_each_step(p, journal_prepare, &j, reterr) : st;
     *ret_has_switched |= j.count > 0;
     after_crash.needs_reload |= *ret_has_switched;
@@ -222,11 +199,7 @@ static enum status install(struct installation *i, const struct plan *p,
         (void)snprintf(i->linked, sizeof i->linked, "%s", release);
         st = journal_apply(&j, reterr);
     }
-    if (st == ST_OK) {
-        move_journal(i, &j);
-    }
-    journal_end(&j);
-    (void)close(j.top);
+    journal_close(&j);
     return st;
 }
 
@@ -300,8 +273,7 @@ enum status switchover_back(struct installation *i, struct fault *reterr)
     }
     /* Without needs_reload, a journal is left from a confirmed release, or was
      * never applied (invariant cmd-D8 in README.md). */
-    const enum status st = with_journal(
-        i, i->record.needs_reload ? journal_undo : journal_discard, reterr);
+    const enum status st = end_journal(i, i->record.needs_reload, reterr);
     if (st == ST_OK) {
         memcpy(i->linked, confirmed, sizeof i->linked);
         inspection_prune(i);
@@ -315,5 +287,5 @@ enum status switchover_finish(struct installation *i, struct fault *reterr)
         return ST_OK;
     }
     inspection_prune(i);
-    return with_journal(i, journal_discard, reterr);
+    return end_journal(i, false, reterr);
 }

@@ -25,11 +25,6 @@ static void close_quietly(int *fd)
     errno = error;
 }
 
-void place_close(struct place *p)
-{
-    close_quietly(&p->directory);
-}
-
 void reading_close(struct reading *r)
 {
     close_quietly(&r->fd);
@@ -177,6 +172,17 @@ int side_read(const struct side *s, struct place at, bool is_root,
 
 /* --- creating --- */
 
+/* Returns the mask that a default ACL gives a file that is created with the
+ * usual mode. A file whose group may not read it, although the ACL would allow
+ * that, was made private on purpose, and its mode alone is the mask. */
+static mode_t inherited_mask(const struct entry *e, struct bytes acl)
+{
+    const mode_t mask = file_acl_mask(acl);
+    const bool is_private =
+        (file_acl_group(acl) & mask & ~e->mode & S_IRGRP) != 0;
+    return is_private ? 0 : mask & e->mode >> 3;
+}
+
 int side_choose_access(const struct entry *e, int replaced, int directory,
                        struct arena *arena, struct file_access *ret)
 {
@@ -189,6 +195,7 @@ int side_choose_access(const struct entry *e, int replaced, int directory,
         int fd = side_open(directory, ".", O_RDONLY, false);
         error = fd >= 0 ? file_labels_read(fd, arena, &old.labels) : errno;
         old.labels = file_labels_inherit(old.labels, type);
+        old.mode = inherited_mask(e, old.labels.acl);
         close_quietly(&fd);
     }
     /* The ACL's other entries keep what its mask has allowed them. */
@@ -287,8 +294,8 @@ int side_create(const struct side *s, struct place at, const struct entry *e,
     if (error == 0 && time != NULL) {
         (void)futimens(fd, (const struct timespec[]){*time, *time});
     }
-    if (error == 0 && !s->is_source && fsync(fd) != 0) {
-        error = errno;
+    if (error == 0 && !s->is_source) { /* so that the caller's sync is fast */
+        (void)sync_file_range(fd, 0, 0, SYNC_FILE_RANGE_WRITE);
     }
     return close(fd) != 0 && error == 0 ? errno : error;
 }

@@ -7,6 +7,7 @@
 
 #include <sys/stat.h>
 
+#include "cmd/common/installer.h"
 #include "cmd/share/files/blobs.h"
 #include "lib/base/file_access.h"
 
@@ -23,14 +24,6 @@ struct side {
     bool stores_names;   /* a root that is a file gets its owners by name */
     const char *machine; /* this one's name */
 };
-
-/* The directory that holds a path, and the path's name in it. */
-struct place {
-    int directory; /* O_PATH, or -1 with errno set */
-    const char *name;
-};
-void place_close(struct place *p);
-#define scoped_place __attribute__((cleanup(place_close))) struct place
 
 const char *side_root(const struct side *s, size_t root);
 /* The name points into `key` or the ledger. */
@@ -62,8 +55,8 @@ int side_read(const struct side *s, struct place at, bool is_root,
 int side_choose_access(const struct entry *e, int replaced, int directory,
                        struct arena *arena, struct file_access *ret);
 int side_give_access(int fd, const struct file_access *access);
-/* Creates a version of the path `key` under another name. `earlier` and `time`
- * may be NULL. */
+/* Creates a version of a path under another name, and does not sync it.
+ * `earlier` and `time` may be NULL. */
 int side_create(const struct side *s, struct place at, const struct entry *e,
                 const struct file_access *access,
                 const struct versions *earlier, const struct timespec *time);

@@ -21,50 +21,56 @@ struct stages {
     int fds[SHARE_ROOTS_MAX];
 };
 
-/* Some daemons read every file of their directory, so a local stage lies beside
- * its root unless that is a mount point. On the mount, a machine may be
- * confined to the root. */
-static struct place locate(const struct side *s, size_t root, struct buf *name)
+struct homes {
+    struct stage_homes at;
+    char name[NAME_MAX + 1];
+};
+
+static void homes_close(struct homes *h)
+{
+    place_close(&h->at.inside);
+    place_close(&h->at.outside);
+}
+#define scoped_homes __attribute__((cleanup(homes_close))) struct homes
+
+/* A stage lies beside its root if it can. On the mount it stays inside a
+ * directory, because a machine may be confined to that. Returns false with
+ * errno set. */
+static bool homes_open(const struct side *s, size_t root, struct homes *ret)
 {
     const char key[] = {(char)('A' + root), '\0'};
-    struct place at = side_place(s, key);
-    const int flags = O_PATH | O_DIRECTORY;
-    const int near = side_open(at.directory, at.name, flags, false);
-    const bool is_inside = near >= 0 ? s->is_source : errno == EXDEV;
-    (void)close(near);
-    buf_printf(name, STAGE_PREFIX "%s", s->is_source ? s->machine : "");
-    if (is_inside) {
-        const int inside = side_open(at.directory, at.name, flags, true);
-        place_close(&at);
-        at.directory = inside;
+    const struct place at = side_place(s, key);
+    ret->at = (struct stage_homes){{-1, ret->name}, {at.directory, ret->name}};
+    if (at.directory < 0) {
+        return false;
     }
-    if (!is_inside || !s->is_source) {
-        buf_printf(name, "%s%.100s", s->is_source ? "-" : "", at.name);
+    const int inside =
+        side_open(at.directory, at.name, O_PATH | O_DIRECTORY, true);
+    const bool is_open = inside >= 0 || side_is_missing(errno);
+    ret->at.inside.directory = inside;
+    if (s->is_source && inside >= 0) {
+        place_close(&ret->at.outside);
+        (void)snprintf(ret->name, sizeof ret->name, STAGE_PREFIX "%s",
+                       s->machine);
+    } else {
+        (void)snprintf(ret->name, sizeof ret->name, STAGE_PREFIX "%s%s%.100s",
+                       s->is_source ? s->machine : "", s->is_source ? "-" : "",
+                       at.name);
     }
-    at.name = buf_text(name);
-    return at;
+    return is_open;
 }
 
-/* Whoever may write the directory above could have put its own there. */
 static int open_stage(const struct side *s, size_t root, bool creates)
 {
-    scoped_buf name = {0};
-    scoped_place at = locate(s, root, &name);
-    struct stat found;
-    if (creates && mkdirat(at.directory, at.name, 0700) != 0 &&
-        (errno != EEXIST || tree_remove(at.directory, at.name) != 0 ||
-         mkdirat(at.directory, at.name, 0700) != 0)) {
+    scoped_homes h;
+    if (!homes_open(s, root, &h)) {
         return -1;
     }
-    const int fd =
-        side_open(at.directory, at.name, O_RDONLY | O_DIRECTORY, false);
-    if (fd >= 0 && (fstat(fd, &found) != 0 || found.st_uid != geteuid() ||
-                    (found.st_mode & 077) != 0)) {
-        (void)close(fd);
-        errno = EPERM;
-        return -1;
+    if (!creates) {
+        return installer_open_stage(&h.at);
     }
-    return fd;
+    installer_remove_stage(&h.at);
+    return installer_create_stage(&h.at);
 }
 
 static void stages_close(struct stages *all)
@@ -77,17 +83,15 @@ static void stages_close(struct stages *all)
 }
 #define scoped_stages __attribute__((cleanup(stages_close))) struct stages
 
-/* Returns the step's slot, which is not to be closed. */
-static struct place slot_of(struct stages *all, const struct steps *steps,
-                            size_t i, bool creates, char name[SLOT_NAME_SIZE])
+/* Returns the stage of the step's root, which is not to be closed, or -1. */
+static int stage_of(struct stages *all, const struct step *step, bool creates)
 {
-    const size_t root = key_root(steps->all[i].key);
+    const size_t root = key_root(step->key);
     if ((all->roots >> root & 1) == 0) {
         all->fds[root] = open_stage(all->side, root, creates);
         all->roots |= (uint32_t)(all->fds[root] >= 0) << root;
     }
-    (void)snprintf(name, SLOT_NAME_SIZE, "%zu", i);
-    return (struct place){all->fds[root], name};
+    return all->fds[root];
 }
 
 void stage_remove(const struct side *s, const struct steps *steps)
@@ -96,9 +100,10 @@ void stage_remove(const struct side *s, const struct steps *steps)
     for (size_t i = 0; i < steps->count; i++) {
         const size_t root = key_root(steps->all[i].key);
         if ((removed >> root & 1) == 0) {
-            scoped_buf name = {0};
-            scoped_place at = locate(s, root, &name);
-            (void)tree_remove(at.directory, at.name);
+            scoped_homes h;
+            if (homes_open(s, root, &h)) {
+                installer_remove_stage(&h.at);
+            }
             removed |= UINT32_C(1) << root;
         }
     }
@@ -178,6 +183,22 @@ static int examine(const struct side *s, struct place at, bool at_root,
     return error == 0 ? side_read(&reader, at, at_root, ret) : error;
 }
 
+/* A new directory passes on what it has inherited, so the nearest one that
+ * exists decides about the ACLs and labels of all below it. */
+static int open_nearest_directory(const struct side *s, const char *key)
+{
+    scoped_buf above = {0};
+    buf_puts(&above, key);
+    for (;;) {
+        const char *text = buf_text(&above), *slash = strrchr(text, '/');
+        const int fd = side_place(s, text).directory;
+        if (fd >= 0 || slash == NULL || !side_is_missing(errno)) {
+            return fd;
+        }
+        above.size = (size_t)(slash - text);
+    }
+}
+
 static int choose_local_access(const struct side *s, const struct step *step,
                                const struct entry *e, struct arena *arena,
                                struct file_access *ret)
@@ -188,13 +209,14 @@ static int choose_local_access(const struct side *s, const struct step *step,
             ? side_open(at.directory, at.name, O_RDONLY | O_NONBLOCK | O_NOCTTY,
                         is_root(step))
             : -1;
+    if (at.directory < 0) {
+        at.directory = open_nearest_directory(s, step->key);
+    }
     const int error = side_choose_access(e, replaced, at.directory, arena, ret);
     (void)close(replaced);
     return error;
 }
 
-/* A directory cannot always be renamed, as on overlayfs. So the slot of one
- * that is removed gets a copy of it. */
 static int fill_slot(const struct side *s, const struct step *step,
                      struct place slot, const struct timespec *time)
 {
@@ -219,23 +241,51 @@ static int fill_slot(const struct side *s, const struct step *step,
     return error == 0 ? side_create(s, slot, e, &access, NULL, time) : error;
 }
 
+/* Links are synced with the stage, and some steps have no file. */
+static int sync_slot(struct place slot)
+{
+    const int fd = side_open(slot.directory, slot.name, O_RDONLY, false);
+    if (fd < 0) {
+        return side_is_missing(errno) ? 0 : errno;
+    }
+    const int error = fsync(fd) == 0 ? 0 : errno;
+    (void)close(fd);
+    return error;
+}
+
+static struct place slot_of(int stage, size_t i, char name[SLOT_NAME_SIZE])
+{
+    (void)snprintf(name, SLOT_NAME_SIZE, "%zu", i);
+    return (struct place){stage, name};
+}
+
 /* BIND ignores a file with an old time. All get the same one, so that no table
- * is older than the text from which it was made. */
+ * is older than the text from which it was made. All are written before any is
+ * synced, so that the filesystem commits its journal only once. */
 enum status stage_prepare(const struct side *s, const struct steps *steps,
                           struct fault *reterr)
 {
     scoped_stages all = {.side = s};
     const struct timespec now = clock_after(CLOCK_REALTIME, 0);
+    char name[SLOT_NAME_SIZE];
     for (size_t i = 0; i < steps->count; i++) {
-        char name[SLOT_NAME_SIZE];
         const struct step *step = &steps->all[i];
         if (is_root(step) && !s->is_source) {
             (void)!file_make_parents(side_root(s, key_root(step->key)), 0755,
                                      NULL);
         }
-        const struct place slot = slot_of(&all, steps, i, true, name);
+        const int stage = stage_of(&all, step, true);
         const int error =
-            slot.directory >= 0 ? fill_slot(s, step, slot, &now) : errno;
+            stage >= 0 ? fill_slot(s, step, slot_of(stage, i, name), &now)
+                       : errno;
+        if (error != 0) {
+            return fail(s, step, "write", error, reterr);
+        }
+    }
+    for (size_t i = 0; i < steps->count && !s->is_source; i++) {
+        const struct step *step = &steps->all[i];
+        const int error =
+            sync_slot(slot_of(stage_of(&all, step, false), i, name));
         if (error != 0) {
             return fail(s, step, "write", error, reterr);
         }
@@ -249,15 +299,7 @@ enum status stage_prepare(const struct side *s, const struct steps *steps,
     return ST_OK;
 }
 
-/* --- applying --- */
-
-static int move(struct place from, struct place to, unsigned flags)
-{
-    return renameat2(from.directory, from.name, to.directory, to.name, flags) ==
-                   0
-               ? 0
-               : errno;
-}
+/* --- applying, and taking back --- */
 
 static bool is_version(const struct side *s, const struct reading *r,
                        const struct entry *e)
@@ -271,75 +313,81 @@ static bool is_version(const struct side *s, const struct reading *r,
     return entry_equal(&found, e) && !r->is_foreign && !r->is_open;
 }
 
-/* Returns 0 if the path has that version and no writer, and otherwise EAGAIN or
- * another errno. */
-static int expect(const struct side *s, struct place at, bool at_root,
-                  const struct entry *e)
+/* The argument of the installer's calls. */
+struct change {
+    const struct side *side;
+    const struct step *step;
+};
+
+/* A file that has a writer is no version. */
+static int expect(const struct installer_step *s, struct place at,
+                  enum installer_version version)
 {
+    const struct change *c = s->arg;
+    const struct entry *e =
+        version == INSTALLER_OLD ? &c->step->from : &c->step->to;
     scoped_reading r;
-    const int error = examine(s, at, at_root, &r);
-    return error == 0 && !is_version(s, &r, e) ? EAGAIN : error;
+    const int error =
+        examine(c->side, at, is_root(c->step) && at.directory != s->stage, &r);
+    return error == 0 && !is_version(c->side, &r, e) ? EAGAIN : error;
 }
 
-static int change_access(const struct side *s, struct place at, bool at_root,
-                         const struct entry *from, const struct entry *to)
+static int protect(const struct installer_step *s,
+                   enum installer_version version)
 {
+    const struct change *c = s->arg;
+    const bool is_forward = version == INSTALLER_NEW;
+    const struct entry *from = is_forward ? &c->step->from : &c->step->to;
+    const struct entry *to = is_forward ? &c->step->to : &c->step->from;
     scoped_arena arena = {0};
     scoped_reading r;
     struct file_access access;
-    int error = examine(s, at, at_root, &r);
+    int error = examine(c->side, s->path, is_root(c->step), &r);
     /* A crash may have come between the change of the owner and of the mode. */
     r.entry.mode = r.entry.mode == to->mode ? from->mode : r.entry.mode;
-    if (error == 0 && !is_version(s, &r, from)) {
+    if (error == 0 && !is_version(c->side, &r, from)) {
         return EAGAIN;
     }
     if (error == 0) {
-        error = side_choose_access(to, s->is_source ? -1 : r.fd, -1, &arena,
-                                   &access);
+        error = side_choose_access(to, c->side->is_source ? -1 : r.fd, -1,
+                                   &arena, &access);
     }
     return error == 0 ? side_give_access(r.fd, &access) : error;
 }
 
-/* Only what was displaced shows for sure that nobody came in between. */
-static int displace(const struct side *s, const struct step *step,
-                    struct place at, struct place slot)
+static enum installer_action action_of(const struct step *step)
 {
-    const unsigned how =
-        step->to.kind == ENTRY_NONE ? RENAME_NOREPLACE : RENAME_EXCHANGE;
-    int error = expect(s, at, is_root(step), &step->from);
-    error = error == 0 ? move(at, slot, how) : error;
-    if (error != 0) {
-        return error;
+    if (step->from.kind == ENTRY_NONE) {
+        return INSTALLER_ADD;
     }
-    error = expect(s, slot, false, &step->from);
-    if (error != 0) {
-        (void)move(slot, at, how);
+    if (step->to.kind == ENTRY_NONE) {
+        return INSTALLER_REMOVE;
     }
-    return error;
+    return changes_access(step) ? INSTALLER_PROTECT : INSTALLER_REPLACE;
 }
 
-static int apply(const struct side *s, struct step *step, struct place slot)
+/* Applies step i, or takes it back if `times` is not NULL. */
+static int run_step(struct stages *all, const struct steps *steps, size_t i,
+                    const struct timespec times[2])
 {
-    scoped_place at = side_place(s, step->key);
-    int error;
+    const struct step *step = &steps->all[i];
+    scoped_place at = side_place(all->side, step->key);
+    struct installer_step s = {.action = action_of(step),
+                               .is_directory =
+                                   step->from.kind == ENTRY_DIRECTORY ||
+                                   step->to.kind == ENTRY_DIRECTORY,
+                               .path = at,
+                               .stage = all->fds[key_root(step->key)],
+                               .expect = expect,
+                               .protect = protect,
+                               .arg = &(struct change){all->side, step}};
     if (at.directory < 0) {
-        error = errno;
-    } else if (changes_access(step)) {
-        error = change_access(s, at, is_root(step), &step->from, &step->to);
-    } else if (removes_directory(step)) {
-        error = unlinkat(at.directory, at.name, AT_REMOVEDIR) == 0 ? 0 : errno;
-    } else if (step->from.kind == ENTRY_NONE) {
-        error = move(slot, at, RENAME_NOREPLACE);
-    } else {
-        error = displace(s, step, at, slot);
+        return errno;
     }
-    const bool is_occupied = removes_directory(step) && error == ENOTEMPTY;
-    const bool has_changed = error == EAGAIN || error == EEXIST ||
-                             error == ENOENT || error == ENOTDIR ||
-                             error == ELOOP;
-    step->result = error == 0 ? STEP_DONE : STEP_SKIPPED;
-    step->result = is_occupied ? STEP_OCCUPIED : step->result;
-    return is_occupied || has_changed ? 0 : error;
+    (void)slot_of(s.stage, i, s.new);
+    (void)snprintf(s.old, sizeof s.old, "%zu%s", i,
+                   s.action == INSTALLER_REPLACE ? ".old" : "");
+    return times != NULL ? installer_take_back(&s, times) : installer_apply(&s);
 }
 
 enum status stage_apply(const struct side *s, struct steps *steps,
@@ -347,72 +395,22 @@ enum status stage_apply(const struct side *s, struct steps *steps,
 {
     scoped_stages all = {.side = s};
     for (size_t i = 0; i < steps->count; i++) {
-        char name[SLOT_NAME_SIZE];
-        const struct place slot = slot_of(&all, steps, i, false, name);
-        const int error =
-            slot.directory >= 0 ? apply(s, &steps->all[i], slot) : errno;
-        if (error != 0) {
-            return fail(s, &steps->all[i], "replace", error, reterr);
+        struct step *step = &steps->all[i];
+        if (stage_of(&all, step, false) < 0) {
+            return fail(s, step, "replace", errno, reterr);
+        }
+        const int error = run_step(&all, steps, i, NULL);
+        const bool is_occupied = removes_directory(step) && error == ENOTEMPTY;
+        const bool has_changed = error == EAGAIN || error == EEXIST ||
+                                 error == ENOTEMPTY || error == ENOENT ||
+                                 error == ENOTDIR || error == ELOOP;
+        step->result = error == 0 ? STEP_DONE : STEP_SKIPPED;
+        step->result = is_occupied ? STEP_OCCUPIED : step->result;
+        if (error != 0 && !has_changed) {
+            return fail(s, step, "replace", error, reterr);
         }
     }
     return ST_OK;
-}
-
-/* --- taking back --- */
-
-/* The slot may have an edit in place of step->from, if a crash came just after
- * the exchange. Its other names must not get a new time. */
-static int put_back(const struct side *s, const struct step *step,
-                    struct place at, struct place slot,
-                    const struct timespec *time)
-{
-    scoped_reading kept;
-    int error = examine(s, slot, false, &kept);
-    if (error != 0 || kept.stat.st_mode == 0 ||
-        entry_equal(&kept.entry, &step->to)) {
-        return error;
-    }
-    error = expect(s, at, is_root(step), &step->to);
-    if (error == 0 && kept.fd >= 0 && kept.stat.st_nlink == 1) {
-        (void)futimens(kept.fd, (const struct timespec[]){*time, *time});
-    }
-    return error == 0 ? move(slot, at,
-                             step->to.kind == ENTRY_NONE ? RENAME_NOREPLACE
-                                                         : RENAME_EXCHANGE)
-                      : error;
-}
-
-static int take_away(const struct side *s, const struct step *step,
-                     struct place at, struct place slot)
-{
-    if (faccessat(slot.directory, slot.name, F_OK, AT_SYMLINK_NOFOLLOW) == 0) {
-        return 0; /* the step was not carried out */
-    }
-    const int error = expect(s, at, is_root(step), &step->to);
-    if (error != 0) {
-        return error;
-    }
-    const int flags = step->to.kind == ENTRY_DIRECTORY ? AT_REMOVEDIR : 0;
-    return unlinkat(at.directory, at.name, flags) == 0 ? 0 : errno;
-}
-
-static int reverse(const struct side *s, const struct step *step,
-                   struct place slot, const struct timespec *time)
-{
-    scoped_place at = side_place(s, step->key);
-    int error;
-    if (at.directory < 0) {
-        error = errno;
-    } else if (changes_access(step)) {
-        error = change_access(s, at, is_root(step), &step->to, &step->from);
-    } else if (step->from.kind == ENTRY_NONE) {
-        error = take_away(s, step, at, slot);
-    } else {
-        error = put_back(s, step, at, slot, time);
-    }
-    const bool has_changed = error == EAGAIN || error == EEXIST ||
-                             error == ENOTEMPTY || side_is_missing(error);
-    return has_changed ? 0 : error;
 }
 
 enum status stage_reverse(const struct side *s, const struct steps *steps,
@@ -420,11 +418,10 @@ enum status stage_reverse(const struct side *s, const struct steps *steps,
 {
     scoped_stages all = {.side = s};
     const struct timespec now = clock_after(CLOCK_REALTIME, 0);
+    const struct timespec times[] = {now, now};
     for (size_t i = steps->count; i-- > 0;) {
-        char name[SLOT_NAME_SIZE];
-        const struct place slot = slot_of(&all, steps, i, false, name);
-        const int error = slot.directory >= 0
-                              ? reverse(s, &steps->all[i], slot, &now)
+        const int error = stage_of(&all, &steps->all[i], false) >= 0
+                              ? run_step(&all, steps, i, times)
                               : errno;
         if (error != 0 && !side_is_missing(error)) {
             return fail(s, &steps->all[i], "put back", error, reterr);
@@ -449,9 +446,7 @@ enum status stage_sync(const struct side *s, const struct steps *steps,
             continue;
         }
         scoped_place at = side_place(s, step->key);
-        const int fd = side_open(at.directory, ".", O_RDONLY, false);
-        const int error = fd >= 0 && fsync(fd) != 0 ? errno : 0;
-        (void)close(fd);
+        const int error = at.directory >= 0 ? dir_sync(at.directory) : 0;
         if (error != 0) {
             return fail(s, step, "sync the directory of", error, reterr);
         }

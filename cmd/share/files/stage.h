@@ -1,9 +1,6 @@
-/* Carries out steps on one side of a share, and takes them back.
- *
- * Every new version is first written to a *stage*: a private directory on its
- * root's filesystem, in which each step has a slot. A rename then exchanges the
- * slot with the path. So the stage keeps what was displaced, and taking a step
- * back needs no free space. */
+/* Carries out steps on one side of a share, and takes them back, with
+ * cmd/common/installer.h. Each root has a stage, in which each step has a slot
+ * that is named by its number. */
 #ifndef CMD_SHARE_FILES_STAGE_H
 #define CMD_SHARE_FILES_STAGE_H
 

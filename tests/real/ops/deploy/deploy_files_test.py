@@ -9,7 +9,7 @@ import pwd
 import shutil
 import subprocess
 
-from harness import rig, tap
+from harness import release, rig, tap
 from harness.deployed import Deployment, saved, tree, write
 from harness.tap import expect, expect_equal, test
 
@@ -263,8 +263,7 @@ def a_link_is_converted_and_a_commit_becomes_the_message(base):
         expect_equal((tree(a.directory), a.events("reload")), ({"version": "two\n"}, ["one", "two"]))
 
 
-@test(limit=300, needs=("strace",))
-def a_crash_at_any_step_is_undone_at_the_next_start(base):
+def crash_at_each_step(base, crashing, recovering):
     with Deployment(base) as s:
         a = s.agent("a", report=False, commands=(), install="files")
         one = write(s.source("one"), {"d/f": "1", "f": "1"})
@@ -274,13 +273,15 @@ def a_crash_at_any_step_is_undone_at_the_next_start(base):
             s.launch(source, "--skip-offline").ends(0)
             releases.append(s.get("stable"))
         mixed = 0
-        for calls in ("?rename,?renameat,?renameat2", "unlinkat"):
+        for calls in "?rename,?renameat", "renameat2", "unlinkat":  # strace counts each call by itself
             for number in itertools.count(1):
                 s.put("stable", releases[0])
                 expect_equal(a.once().returncode, 0, "the exit status")
                 s.put("stable", releases[1])
+                a.binary = crashing
                 done = a.once(wrap=["strace", "-o", "/dev/null", "-e", "trace=" + calls,
                                     "-e", "inject=%s:signal=KILL:when=%d" % (calls, number)])
+                a.binary = recovering
                 mixed += tree(a.directory) not in (tree(one), tree(two))
                 is_confirmed = "confirmed: " + releases[1] in (a.home / "state/record").read_text()
                 a.endpoints = "127.0.0.1:%d" % s.members[0].peer_port  # no client is served there
@@ -293,6 +294,21 @@ def a_crash_at_any_step_is_undone_at_the_next_start(base):
                 if is_confirmed or done.returncode == 0:
                     break
         expect(mixed >= 4, "only %d crashes came between two files" % mixed)
+
+
+@test(limit=300, needs=("strace",))
+def a_crash_at_any_step_is_undone_at_the_next_start(base):
+    crash_at_each_step(base, rig.keelfs(), rig.keelfs())
+
+
+@test(limit=900, needs=("strace",), soak="needs a build of the previous release")
+def this_release_undoes_a_crash_of_the_previous_one(base):
+    crash_at_each_step(base, release.build(), rig.keelfs())
+
+
+@test(limit=900, needs=("strace",), soak="needs a build of the previous release")
+def the_previous_release_undoes_a_crash_of_this_one(base):
+    crash_at_each_step(base, rig.keelfs(), release.build())
 
 
 @test(limit=90)

@@ -13,9 +13,10 @@ import struct
 import subprocess
 import time
 
-from harness import rig, tap
+from harness import release, rig, tap
 from harness.calls import put, read, read_or_none
 from harness.change_examples import changes
+from harness.disks import Disk
 from harness.member import Member
 from harness.shares import Share
 from harness.tap import expect, expect_equal, test
@@ -38,12 +39,13 @@ def tree(top):
 
 
 @contextlib.contextmanager
-def sharing(base, files, **variables):
+def sharing(base, files, directory=None, **variables):
     """Yields the first machine's share of a directory with these files."""
     rig.need_root("a share")
-    fill(base + "/etc/app", files)
+    directory = directory or base + "/etc/app"
+    fill(directory, files)
     with Member(base=base, mounts=("a",)).serve_clients() as node:
-        with Share(base, base + "/a", base + "/a/app", base + "/etc/app", **variables) as share:
+        with Share(base, base + "/a", base + "/a/app", directory, **variables) as share:
             share.node = node
             share.settle()
             yield share
@@ -160,19 +162,57 @@ def a_reload_that_fails_just_after_the_services_start_or_in_a_shutdown_is_repeat
             expect_equal(share.read("conf"), kept, "the file")
 
 
-@test(limit=90)
-def files_that_a_crash_has_left_untried_are_taken_back_without_the_mount(base):
+def crash_and_recover(base, crashing, recovering):
     with sharing(base, OLD) as share:
-        with stopped(share):
-            replace_shared_files(share)
-            put(share.place + "/gate", b"")
+        share.kill()
+        replace_shared_files(share)
+        put(share.place + "/gate", b"")
+        share.spawn(crashing)
         tap.wait_until(share.loads, 30, "the reload")
         share.kill()
         share.node.kill()
         expect_equal(tree(share.directory), NEW, "the files after the crash")
         for _ in range(2):
-            share.run(rig.keelfs(), "sharing", "recover", "all")
+            share.run(recovering, "sharing", "recover", "all")
             expect_equal(tree(base + "/etc"), {"app/" + path: OLD[path] for path in OLD}, "the files after the recovery")
+
+
+@test(limit=90)
+def files_that_a_crash_has_left_untried_are_taken_back_without_the_mount(base):
+    crash_and_recover(base, rig.keelfs(), rig.keelfs())
+
+
+@test(limit=900, soak="needs a build of the previous release")
+def this_release_and_the_previous_one_take_back_each_others_files(base):
+    programs = release.build(), rig.keelfs()
+    crash_and_recover(base + "/upgrade", *programs)
+    crash_and_recover(base + "/back", *reversed(programs))
+
+
+def expect_changes_and_take_back(share):
+    with stopped(share):
+        replace_shared_files(share)
+    share.settle("share_held_back")
+    expect_sides(share, OLD, NEW)
+    expect_equal(share.loads(), ["typo", "good"], "the loads")
+    put(share.source + "/conf", b"corrected\n")
+    share.reload("the correction")
+    expect_sides(share, {**NEW, "conf": b"corrected\n"})
+
+
+@test(limit=90, needs=["btrfs"])
+def a_subvolume_and_a_mount_point_get_changes(base):
+    """No file can be renamed into either."""
+    disk = Disk(base, "btrfs", 128)
+    try:
+        subprocess.run(["btrfs", "-q", "subvolume", "create", disk.path + "/app"], check=True)
+        for name, directory in ("subvolume", disk.path + "/app"), ("mount", disk.path):
+            os.mkdir(base + "/" + name)
+            with sharing(base + "/" + name, OLD, directory) as share:
+                expect_changes_and_take_back(share)
+            shutil.rmtree(disk.path + "/app", ignore_errors=True)
+    finally:
+        disk.unmount()
 
 
 @test(limit=90)
@@ -332,6 +372,42 @@ def an_acl_stays_local_and_opens_the_file_nowhere_else(base):
         os.chmod(shared, 0o4600)
         share.settle()
         expect_equal((read(local), os.getxattr(local, ACL), os.stat(local).st_mode & 0o7777), (b"1", acl, 0o640))
+
+
+@test(limit=90)
+def a_new_file_gets_the_acl_that_it_would_inherit_here(base):
+    def with_default_acl(top, group):
+        """As after `setfacl -dm u:4242:rx,g::GROUP,o::-`."""
+        anyone = 0xffffffff
+        acl = struct.pack("<I" + "HHI" * 5, 2, 1, 7, anyone, 2, 5, 4242, 4, group, anyone, 16, 5, anyone, 32, 0, anyone)
+        try:
+            os.setxattr(top, "system.posix_acl_default", acl)
+        except OSError as error:
+            raise tap.Skip("cannot set an ACL: %s" % error)
+
+    def access(path):
+        """The group's entry stands for the shared mode, so it has only what the mask allows."""
+        entries = {tag: rights for tag, rights, _ in struct.iter_unpack("<HHI", os.getxattr(path, ACL)[4:])}
+        return oct(os.stat(path).st_mode), entries[2], entries[4] & entries[16]
+
+    with sharing(base, {"conf": b"0", "closed/old": b"0", "open/old": b"0"}) as share:
+        for name, group in ("closed", 0), ("open", 5):
+            os.mkdir(base + "/" + name)
+            for top in base, share.directory:
+                with_default_acl(top + "/" + name, group)
+        files = {"closed/new": 0o666, "closed/a/b/new": 0o666, "open/a/new": 0o666, "open/a/private": 0o600}
+        with stopped(share):
+            for path, mode in files.items():
+                for top in base, share.source:
+                    os.makedirs(os.path.dirname(top + "/" + path), exist_ok=True)
+                    os.close(os.open(top + "/" + path, os.O_CREAT, mode))
+            paths = [*files, "closed/a", "closed/a/b", "open/a"]
+            for path in paths:
+                mode = os.stat(base + "/" + path).st_mode
+                os.chmod(share.source + "/" + path, mode & 0o707 | access(base + "/" + path)[2] << 3)
+        share.settle()
+        for path in paths:
+            expect_equal(access(share.directory + "/" + path), access(base + "/" + path), path)
 
 
 @test(limit=90)
