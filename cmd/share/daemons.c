@@ -15,9 +15,47 @@ static bool has_recorded_run(const struct buf *state, const struct unit *unit)
            fields_number(state, unit->id) == unit->inactive_exit_us;
 }
 
+static const char *socket_field(const struct unit *unit, struct buf *ret)
+{
+    buf_printf(ret, "socket/%s", unit->id);
+    return buf_text(ret);
+}
+
+static bool has_exhausted_its_socket(const struct unit *unit)
+{
+    scoped_arena arena = {0};
+    struct units triggers;
+    bool has = false;
+    if (unit->active != SYSTEMD_INACTIVE || unit->triggered_by.size == 0) {
+        return false;
+    }
+    (void)units_read(&arena, &unit->triggered_by, &triggers);
+    for (size_t i = 0; i < triggers.count; i++) {
+        const struct unit *trigger = &triggers.all[i];
+        has |= trigger->active == SYSTEMD_FAILED &&
+               strcmp(trigger->result, "start-limit-hit") == 0 &&
+               trigger->state_change_us >= unit->inactive_exit_us;
+    }
+    return has;
+}
+
+void daemons_record_sockets(const struct units *daemons, struct buf *state)
+{
+    for (size_t i = 0; i < daemons->count; i++) {
+        scoped_buf name = {0};
+        const char *field = socket_field(&daemons->all[i], &name);
+        const char *value =
+            has_exhausted_its_socket(&daemons->all[i]) ? "failed" : "";
+        if (!fields_has(state, field, value)) {
+            fields_set(state, field, value);
+        }
+    }
+}
+
 enum daemon_state daemon_state_of(const struct unit *unit,
                                   const struct buf *state)
 {
+    scoped_buf field = {0};
     const enum unit_state own = unit_state_of(unit);
     const bool is_recorded = has_recorded_run(state, unit);
     if (own == UNIT_FAILED || own == UNIT_RESTARTING) {
@@ -28,7 +66,10 @@ enum daemon_state daemon_state_of(const struct unit *unit,
         unit->active == SYSTEMD_DEACTIVATING) {
         return DAEMON_CHANGING;
     }
-    if (is_recorded && has_no_process(unit)) {
+    const bool has_lost_its_socket =
+        unit->active == SYSTEMD_INACTIVE &&
+        fields_has(state, socket_field(unit, &field), "failed");
+    if (has_lost_its_socket || (is_recorded && has_no_process(unit))) {
         return DAEMON_DOWN;
     }
     return own == UNIT_RUNNING ? DAEMON_RUNNING : DAEMON_OFF;

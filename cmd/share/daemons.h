@@ -21,6 +21,11 @@ enum daemon_state daemon_state_of(const struct unit *unit,
  * `state`. The unit then counts as down until it is started again. */
 void daemon_record_end(const struct unit *before, const struct unit *unit,
                        struct buf *state);
+/* The automatic restarts of a failing daemon also count toward the start limit
+ * of a socket that is part of it. Once that is reached, systemd shows the
+ * daemon as stopped, and only the socket as failed. This records in `state`
+ * which daemons are down in that way. */
+void daemons_record_sockets(const struct units *daemons, struct buf *state);
 
 /* Whether a change starts the unit. Only its election starts an elected one. A
  * disabled one returns only if it ran, although disabled, until a change ended

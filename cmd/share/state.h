@@ -19,8 +19,8 @@
  *   restart   "yes" if keelfs-reload@ must restart the daemons
  *   change    "waiting" while a change awaits its trial, here or elsewhere
  *   problems  the codes of the findings, separated by spaces
- *   reload    "ends" once a reload's signal has killed a daemon
- *   UNIT, by-hand/UNIT  for a daemon that a change has ended, see daemons.h */
+ *   reload    "ends" once a daemon has turned out to survive no reload
+ *   UNIT, by-hand/UNIT, socket/UNIT  for a daemon that is down (daemons.h) */
 #define SHARE_STATE    "state"
 #define CHANGE_WAITING "waiting"
 

@@ -8,12 +8,15 @@
 
 bool ignore_is_scratch(const char *name)
 {
-    /* vim tests whether it can create a file with the name 4913. The mount
-     * gives the last few names a special meaning. */
     static const char *const patterns[] = {
-        ".git",     ".keelfs",   "4913", ".ansible_tmp*", "*.dpkg-*", "*.ucf-*",
-        "*.rpmnew", "*.rpmsave", "%",    "%[=+]*",        "%value",   "%new",
-        "%2E",      "%2E%2E",    "%root"};
+        /* vim tests whether it can create a file with the name 4913. */
+        ".git", ".keelfs", "4913", ".ansible_tmp*",
+        /* What package managers leave behind. */
+        "*.dpkg-*", "*.ucf-*", "*.rpmnew", "*.rpmsave", "*.rpmorig",
+        "*.rpmmoved", "*.pacnew", "*.pacorig", "*.pacsave", "*.pacsave.[0-9]*",
+        "*.apk-new", "._cfg[0-9][0-9][0-9][0-9]_*",
+        /* The mount gives these a special meaning. */
+        "%", "%[=+]*", "%value", "%new", "%2E", "%2E%2E", "%root"};
     bool is_scratch = editor_files_match(name);
     for (size_t i = 0; i < count_of(patterns) && !is_scratch; i++) {
         is_scratch = fnmatch(patterns[i], name, 0) == 0;

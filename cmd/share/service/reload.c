@@ -35,6 +35,7 @@ bool reload_survey(const struct reload *r, struct facts *ret)
     if (!daemons_read(&arena, r->settings->units, &daemons)) {
         return false;
     }
+    daemons_record_sockets(&daemons, r->state);
     ret->service = SERVICE_MISSING;
     ret->restarts = reload_restarts(r);
     for (size_t i = 0; i < daemons.count; i++) {
@@ -106,6 +107,7 @@ static bool choose_daemons(struct reload *r, struct buf *running,
     if (!daemons_read(&r->arena, r->settings->units, &r->before)) {
         return false;
     }
+    daemons_record_sockets(&r->before, r->state);
     for (size_t i = 0; i < r->before.count; i++) {
         const struct unit *unit = &r->before.all[i];
         const enum daemon_state state = daemon_state_of(unit, r->state);
@@ -159,6 +161,14 @@ static void prepare_related(struct reload *r, const struct buf *daemons,
     (void)run_systemctl(r, "start", &failed, deadline_ns);
 }
 
+static void start_daemons(struct reload *r, const struct buf *down,
+                          int64_t deadline_ns)
+{
+    (void)run_systemctl(r, "reset-failed", down, deadline_ns);
+    prepare_related(r, down, deadline_ns);
+    (void)run_systemctl(r, "restart", down, deadline_ns);
+}
+
 /* Users add drop-ins to keelfs-reload@, so every reload goes through it.
  * reset-failed also clears the start limit, and the count of restarts. */
 static enum outcome give_files(struct reload *r, bool restarts)
@@ -182,9 +192,7 @@ static enum outcome give_files(struct reload *r, bool restarts)
     buf_append_byte(&own, 0);
     const int status = run_systemctl(r, "start", &own, deadline_ns);
     if (status == 0) {
-        (void)run_systemctl(r, "reset-failed", &down, deadline_ns);
-        prepare_related(r, &down, deadline_ns);
-        (void)run_systemctl(r, "restart", &down, deadline_ns);
+        start_daemons(r, &down, deadline_ns);
     }
     r->last->ended_ns = job_now_ns();
     r->blamed_ns = r->last->ended_ns + BLAME_NS;
@@ -235,6 +243,7 @@ enum outcome reload_observe(struct reload *r)
     if (!units_read(&arena, &r->watched, &now)) {
         return OUTCOME_TRYING;
     }
+    daemons_record_sockets(&now, r->state);
     for (size_t i = 0; i < now.count; i++) {
         const struct unit *unit = &now.all[i];
         const struct unit *before = units_find(&r->before, unit->id);
@@ -304,7 +313,8 @@ static bool may_pass_later(const struct reload *r, struct load_request request)
            systemctl_system_is_changing();
 }
 
-enum outcome reload_run(struct reload *r, struct load_request request)
+static enum outcome give_and_watch(struct reload *r,
+                                   struct load_request request)
 {
     for (int64_t pause_ns = SECOND_NS;; pause_ns *= 2) {
         const enum outcome outcome = give_files(r, request.restarts);
@@ -324,4 +334,59 @@ enum outcome reload_run(struct reload *r, struct load_request request)
             return OUTCOME_TRYING;
         }
     }
+}
+
+static bool has_socket(const struct unit *unit)
+{
+    bool has = false;
+    registry_each (name, &unit->triggered_by) {
+        has |= fnmatch("*.socket", name, 0) == 0;
+    }
+    return has;
+}
+
+/* Some daemons end at a reload whatever their files say: one that does not
+ * handle the signal, or Debian 12's sshd, which cannot bind the port of its
+ * socket again. So before the files are blamed, those that have ended are
+ * started once, if that may be the cause or a check has passed the files. The
+ * other daemons are left alone, because they may not survive a restart. */
+static enum outcome start_again(struct reload *r, struct load_request request)
+{
+    scoped_arena arena = {0};
+    scoped_buf down = {0};
+    struct units now;
+    bool may_help = units_read(&arena, &r->watched, &now);
+    bool had_socket = false;
+    for (size_t i = 0; i < now.count; i++) {
+        const struct unit *unit = &now.all[i];
+        if (state_after_reload(unit, r->state) == DAEMON_DOWN) {
+            const bool may_be_good = reload_restarts(r) || has_socket(unit) ||
+                                     r->settings->check[0] != '\0';
+            may_help &= may_be_good && daemon_gets_started(unit, r->state);
+            had_socket |= has_socket(unit);
+            daemons_add(&down, unit);
+        }
+    }
+    if (!may_help || down.size == 0) {
+        return OUTCOME_STOPPED;
+    }
+    ctl_note("its reload has ended the service, so it is started again");
+    *r->last =
+        (struct last_reload){.began_ns = job_now_ns(), .has_restarted = true};
+    start_daemons(r, &down, r->last->began_ns + TIMEOUT_NS);
+    r->last->ended_ns = job_now_ns();
+    r->blamed_ns = r->last->ended_ns + BLAME_NS;
+    const enum outcome outcome = watch(r, request);
+    if (outcome == OUTCOME_GOOD && had_socket) {
+        fields_set(r->state, "reload", "ends");
+    }
+    return outcome == OUTCOME_NONE ? OUTCOME_STOPPED : outcome;
+}
+
+enum outcome reload_run(struct reload *r, struct load_request request)
+{
+    const enum outcome outcome = give_and_watch(r, request);
+    return outcome == OUTCOME_STOPPED && !r->last->has_restarted
+               ? start_again(r, request)
+               : outcome;
 }

@@ -454,14 +454,7 @@ static enum outcome load(struct share_world *w, struct load_request request)
     request.restarts |= reload_restarts(&r->reload);
     request.grace_ns = r->settings.has_trial ? request.grace_ns : 0;
     announce_trial(r, request.restarts);
-    enum outcome outcome = reload_run(&r->reload, request);
-    if (outcome == OUTCOME_STOPPED && !request.restarts &&
-        reload_restarts(&r->reload)) {
-        ctl_note("its reload ends the service, so it is restarted instead");
-        request.restarts = true;
-        announce_trial(r, true);
-        outcome = reload_run(&r->reload, request);
-    }
+    const enum outcome outcome = reload_run(&r->reload, request);
     if (outcome_is_bad(outcome)) {
         ctl_warn("after a change of %s, %s", w->ledger.roots[0].local,
                  outcome_text(outcome));

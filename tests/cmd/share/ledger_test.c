@@ -195,6 +195,8 @@ TEST(ledger, files_of_editors_and_packages_are_scratch)
 {
     EXPECT(ignore_is_scratch(".a.conf.swp") && ignore_is_scratch("a.conf~"));
     EXPECT(ignore_is_scratch("a.conf.dpkg-new") && ignore_is_scratch(".git"));
+    EXPECT(ignore_is_scratch("a.pacnew") && ignore_is_scratch("a.pacsave.1"));
+    EXPECT(ignore_is_scratch("a.rpmorig") && !ignore_is_scratch("proxy.pac"));
     EXPECT(!ignore_is_scratch("a.conf") && !ignore_is_scratch(".htaccess"));
 }
 

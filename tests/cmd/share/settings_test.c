@@ -1,5 +1,6 @@
 #include "cmd/share/settings.h"
 
+#include "cmd/share/known_services.h"
 #include "lib/base/text.h"
 #include "lib/pki/fields.h"
 #include "tests/cmd/share/shown_environment.h"
@@ -60,4 +61,27 @@ TEST(settings, the_environment_is_read_as_systemctl_shows_it)
     EXPECT_TEXT(s.units, "app.service");
     EXPECT_TEXT(s.ignore, "");
     EXPECT(s.has_trial && !s.restarts);
+}
+
+TEST(settings, a_service_is_known_by_the_names_of_other_distributions)
+{
+    static const char *const rows[][2] = {
+        {"redis-server.service", "redis.service"},
+        {"valkey-server.service", "valkey@a.service"},
+        {"apache2.service", "httpd.service"},
+        {"smbd.service", "smb.service"},
+        {"isc-dhcp-server.service", "dhcpd.service"}};
+    for (size_t i = 0; i < count_of(rows); i++) {
+        scoped_arena arena = {0};
+        struct known_service known[2];
+        for (size_t n = 0; n < 2; n++) {
+            scoped_buf units = {0};
+            buf_puts(&units, rows[i][n]);
+            buf_append_byte(&units, 0);
+            known[n] = known_service_of(&arena, &units);
+        }
+        EXPECT(known[1].keeps_own_writes || known[1].check[0] != '\0');
+        EXPECT_INT(known[1].keeps_own_writes, known[0].keeps_own_writes);
+        EXPECT_TEXT(known[1].check, known[0].check);
+    }
 }

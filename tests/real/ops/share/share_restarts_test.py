@@ -59,12 +59,14 @@ def a_socket_survives_quick_edits_and_a_typo(_):
     with cluster(1, share="") as (m,):
         m.put("/etc/systemd/system/app.socket",
               "[Unit]\nPartOf=app.service\nStartLimitIntervalSec=1h\n[Socket]\nListenStream=/run/app.sock\n")
-        share([m], "[Unit]\nRequires=app.socket\n" + WITHOUT_RELOAD + "Restart=on-failure\n" + ENABLED)
+        # Without a limit of its own, the service always reaches the socket's first.
+        share([m], "[Unit]\nRequires=app.socket\nStartLimitIntervalSec=0\n" + WITHOUT_RELOAD + "Restart=on-failure\n" + ENABLED)
         for i in range(7):
             edit(m, "edit%d" % i)
             runs(m, "edit%d" % i)
         edit(m, "typo")
         expect_held_back([m], "typo")
+        m.eventually("systemctl is-failed app.socket")
         edit(m, "good")
         runs(m, "good")
         m.say("systemctl is-active app.socket")
@@ -96,6 +98,23 @@ def a_daemon_that_its_reload_kills_is_restarted(_):
         for m in ms:
             is_well(m)
             expect_equal(m.must("journalctl -u app | grep -c Reloading"), "1", "the reloads on " + m.name)
+
+
+@in_the_soak
+def a_daemon_that_exits_at_a_reload_because_of_its_socket_is_restarted(_):
+    """Debian 12's sshd does so."""
+    with cluster(2, share="") as ms:
+        for m in ms:
+            m.put("/etc/systemd/system/app.socket", "[Socket]\nListenStream=/run/app.sock\n")
+        share(ms, "[Unit]\nWants=app.socket\n" + WITHOUT_RELOAD + "ExecReload=kill -USR1 $MAINPID\n" + ENABLED)
+        edit(ms[0], "typo")
+        expect_held_back(ms, "typo")
+        for value in "one", "two", "three":
+            edit(ms[0], value)
+            all_run(ms, value)
+        for m in ms:
+            is_well(m)
+        expect_equal(ms[1].must("journalctl -u app | grep -c Reloading"), "1", "the reloads on n2")
 
 
 @in_the_soak
