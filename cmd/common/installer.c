@@ -126,7 +126,7 @@ static int move_to_vacant_path(const struct installer_step *s,
     if (error != EINVAL) {
         return error;
     }
-    if (s->is_directory) {
+    if (look(from, &found) == 0 && S_ISDIR(found.st_mode)) {
         return look(s->path, &found) == 0 ? EEXIST : move(from, s->path, 0);
     }
     error = add_link(from, s->path);

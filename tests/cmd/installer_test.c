@@ -23,28 +23,31 @@ static bool has_crashed(void)
     return calls_left-- <= 0;
 }
 
-typeof(renameat2) __real_renameat2, __wrap_renameat2;
-typeof(linkat) __real_linkat, __wrap_linkat;
-typeof(unlinkat) __real_unlinkat, __wrap_unlinkat;
+#define WRAP(name)                                                             \
+    typeof(name) real_##name __asm__("__real_" #name),                         \
+        fake_##name __asm__("__wrap_" #name)
+WRAP(renameat2);
+WRAP(linkat);
+WRAP(unlinkat);
 
-int __wrap_renameat2(int from, const char *old, int to, const char *new,
-                     unsigned flags)
+int fake_renameat2(int from, const char *old, int to, const char *new,
+                   unsigned flags)
 {
     if (lacks_flags && flags != 0) {
         errno = EINVAL;
         return -1;
     }
-    return has_crashed() ? -1 : __real_renameat2(from, old, to, new, flags);
+    return has_crashed() ? -1 : real_renameat2(from, old, to, new, flags);
 }
 
-int __wrap_linkat(int from, const char *old, int to, const char *new, int flags)
+int fake_linkat(int from, const char *old, int to, const char *new, int flags)
 {
-    return has_crashed() ? -1 : __real_linkat(from, old, to, new, flags);
+    return has_crashed() ? -1 : real_linkat(from, old, to, new, flags);
 }
 
-int __wrap_unlinkat(int at, const char *name, int flags)
+int fake_unlinkat(int at, const char *name, int flags)
 {
-    return has_crashed() ? -1 : __real_unlinkat(at, name, flags);
+    return has_crashed() ? -1 : real_unlinkat(at, name, flags);
 }
 
 /* --- one path, whose version is a letter: - is nothing, and / a directory ---
