@@ -74,6 +74,7 @@ struct problem {
     /* If set, the other machines' reports of this code for that service repeat
      * this problem, and are left out. */
     const char *service;
+    const char *paths; /* all that it is about, separated by tabs, or NULL */
 };
 
 enum cluster_state {

@@ -120,6 +120,13 @@ void overview_write_json(const struct overview *o, struct buf *to)
         json_add_optional(w, "code", p->code);
         json_add_optional(w, "text", p->text);
         json_add_text(w, "fix", bytes_of(p->fix));
+        json_open_array(w, "paths");
+        for (const char *at = p->paths; at != NULL && *at != '\0';) {
+            const size_t size = strcspn(at, "\t");
+            json_add_text(w, NULL, (struct bytes){(const uint8_t *)at, size});
+            at += size + (at[size] != '\0');
+        }
+        json_close(w);
         json_close(w);
     }
     json_finish(w);

@@ -20,6 +20,7 @@ static const struct failure {
                 {"share_conflict", "has a file in conflict", NULL},
                 {"share_lost_track", "has lost track of its files", NULL},
                 {"share_local_change", "has a package's own change", NULL},
+                {"share_not_carried", "has a path that is not carried", NULL},
                 {"share_stalled", "cannot exchange changes", NULL},
                 {"share_stale_mount", "has a container with an old file", NULL},
                 {"busy_file", "has a file that keeps changing", NULL},

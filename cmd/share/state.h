@@ -25,7 +25,8 @@
 #define CHANGE_WAITING "waiting"
 
 /* Only root may read this file, because it tells about the share's contents:
- *   findings  lines as those of owners_check(), which they include
+ *   findings  lines as those of owners_check(), which they include; each
+ *             path that a finding is about follows its remedy, after a tab
  *   served    the ID of the last request that has been carried out
  *   differs   "yes" if some path's versions still differed then
  *   copies    the directory in which that request has saved files */
@@ -45,6 +46,7 @@
 #define SHARE_CONFLICT     "share_conflict"
 #define SHARE_LOST_TRACK   "share_lost_track"
 #define SHARE_LOCAL_CHANGE "share_local_change"
+#define SHARE_NOT_CARRIED  "share_not_carried"
 #define SHARE_STALLED      "share_stalled"
 #define SHARE_STALE_MOUNT  "share_stale_mount"
 #define SHARE_BUSY_FILE    "busy_file"

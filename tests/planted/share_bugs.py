@@ -4,6 +4,7 @@ The rows are those of bugs.py.
 """
 
 RULES, PATH_RULES, ROUND = "cmd/share/rules/rules.c", "cmd/share/rules/path_rules.c", "cmd/share/rules/round.c"
+OBSTACLES = "cmd/share/rules/obstacles.c"
 
 SHARE_BUGS = [
     # --- trials ---
@@ -59,6 +60,12 @@ SHARE_BUGS = [
      "entry_has_contents(loser) &&", "!BUG && entry_has_contents(loser) &&"),
     ("share-base-not-synced", "a file becomes a base while a power cut can still empty it", ROUND,
      "w->read_local(w) && w->sync_local(w);", "w->read_local(w) && (BUG || w->sync_local(w));"),
+    ("share-large-file-uploaded", "a file that is too large is published with the other edits", OBSTACLES,
+     "return is_too_large ? ", "return !BUG && is_too_large ? "),
+    ("share-immutable-replaced", "an installation includes an immutable file", OBSTACLES,
+     "(p->is_immutable || ", "((!BUG && p->is_immutable) || "),
+    ("share-join-undoes-upgrade", "a joining machine gives up a conffile that the others have too", RULES,
+     "return is && is_in_place", "return !BUG && is && is_in_place"),
     # --- losing track ---
     ("share-old-files-published", "an old /etc is taken for an edit", RULES,
      "l->lost = LOST_OLD_FILES;", "l->lost = BUG ? l->lost : LOST_OLD_FILES;"),

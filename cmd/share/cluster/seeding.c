@@ -7,6 +7,7 @@
 
 #include "cmd/common/progress.h"
 #include "cmd/share/files/stage.h"
+#include "cmd/share/rules/obstacles.h"
 #include "lib/base/dir.h"
 #include "lib/base/file.h"
 #include "lib/base/safe_path.h"
@@ -102,7 +103,8 @@ static int fill(const struct source *s, const struct share_path *root,
         all++;
     }
     while (error == 0 && (p = ledger_next_below(l, root->key, p)) != NULL) {
-        if (p->local.kind != ENTRY_NONE) {
+        if (p->local.kind != ENTRY_NONE &&
+            !obstacle_is_too_large(l, &p->local)) {
             error =
                 copy_path(&s->side, p, (struct place){top, key_rest(p->key)});
         }

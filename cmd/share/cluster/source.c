@@ -8,6 +8,7 @@
 
 #include "cmd/share/cluster/change_log.h"
 #include "cmd/share/cluster/source_list.h"
+#include "cmd/share/rules/obstacles.h"
 #include "lib/base/file.h"
 #include "lib/base/mount_table.h"
 #include "lib/base/safe_path.h"
@@ -198,6 +199,12 @@ static struct place find_place(const struct source *s, const char *key,
 static int read_path(struct source *s, struct share_path *p, int64_t revision,
                      struct cursor *c)
 {
+    if (obstacle_of_key(p->key) != OBSTACLE_NONE) {
+        p->shared = *ENTRY_MISSING;
+        p->shared_obstacle = obstacle_of_key(p->key);
+        p->revision = REVISION_UNKNOWN;
+        return 0;
+    }
     const bool is_root = p->key[1] == '\0';
     const struct place at = find_place(s, p->key, c);
     scoped_reading r = {.fd = -1};
@@ -215,6 +222,7 @@ static int read_path(struct source *s, struct share_path *p, int64_t revision,
         return error;
     }
     p->shared = r.entry;
+    p->shared_obstacle = r.obstacle;
     p->revision = r.stat.st_mode != 0 ? revision : REVISION_UNKNOWN;
     p->earlier.count = 0;
     return r.entry.kind == ENTRY_FILE ? read_attributes(s, r.fd, p) : 0;
@@ -231,7 +239,9 @@ static int read_listed(struct source *s, const struct source_list *list,
     ledger_each(p, l)
     {
         if (omap_find(&list->paths, p->node.key) == NULL) {
-            s->changes += p->shared.kind != ENTRY_NONE;
+            s->changes += p->shared.kind != ENTRY_NONE ||
+                          p->shared_obstacle != OBSTACLE_NONE;
+            p->shared_obstacle = OBSTACLE_NONE;
             p->shared = *ENTRY_MISSING;
             p->revision = REVISION_UNKNOWN;
         }
@@ -242,11 +252,13 @@ static int read_listed(struct source *s, const struct source_list *list,
         struct share_path *p = ledger_get(l, (const char *)n->key.data);
         const struct entry old = p->shared;
         const int64_t old_revision = p->revision;
+        const enum obstacle old_obstacle = p->shared_obstacle;
         if (revision != REVISION_UNKNOWN && revision == old_revision) {
             continue;
         }
         error = read_path(s, p, revision, &c);
         s->changes += !entry_equal(&old, &p->shared) ||
+                      old_obstacle != p->shared_obstacle ||
                       (old.kind == ENTRY_FILE && old_revision != p->revision);
         buf_puts(reterr_key, error != 0 ? p->key : "");
         if (s->on_path != NULL) {
@@ -339,6 +351,17 @@ static int read_once(struct source *s, bool *ret_has_changed,
     return error;
 }
 
+/* The members' limit changes when they restart with another flag. */
+static void read_size_max(struct source *s)
+{
+    struct ledger *l = s->side.ledger;
+    uint64_t size_max;
+    if (read_number(s, "user.keelfs.size_max", 10, &size_max)) {
+        s->changes += size_max != l->size_max;
+        l->size_max = size_max;
+    }
+}
+
 /* The last pass shows that nothing has changed while the files were read. */
 enum status source_refresh(struct source *s, struct fault *reterr)
 {
@@ -351,6 +374,7 @@ enum status source_refresh(struct source *s, struct fault *reterr)
         return unreachable_mount(s, reterr);
     }
     s->has_read_attrs &= s->attrs.cluster == cluster;
+    read_size_max(s);
     for (int i = 0; i < PASSES_MAX && error == 0 && has_changed; i++) {
         error = read_once(s, &has_changed, &key);
     }

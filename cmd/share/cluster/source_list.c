@@ -5,6 +5,7 @@
 
 #include "cmd/share/cluster/change_log.h"
 #include "cmd/share/rules/ignore.h"
+#include "cmd/share/rules/obstacles.h"
 #include "lib/base/dir.h"
 #include "lib/base/safe_path.h"
 #include "lib/base/text.h"
@@ -31,19 +32,32 @@ struct listing {
     struct source_list *list;
 };
 
-/* Adds the path and those above it, up to the first name that is not shared. */
+/* A part of a key that is no valid name gets a reserved one, as on the mount.
+ * Of a long one, the beginning is enough to find it. */
+static void put_name(struct buf *key, const char *name, size_t size)
+{
+    static const char *const dots[] = {"%", "%2E", "%2E%2E"};
+    if (size <= 2 && strspn(name, ".") >= size) {
+        buf_printf(key, "/%s", dots[size]);
+    } else if (size > NAME_MAX) {
+        buf_printf(key, "/%%+%.*s", NAME_MAX - 2, name);
+    } else {
+        buf_printf(key, "/%.*s", (int)size, name);
+    }
+}
+
+/* Adds the path and those above it, up to a scratch name or an obstacle. */
 static void add_path(struct source_list *to, size_t root, const char *rest,
                      int64_t revision)
 {
     scoped_buf key = {0};
     buf_append_byte(&key, (uint8_t)('A' + root));
-    for (int depth = 0; rest[0] != '\0' && strcmp(rest, "/") != 0; depth++) {
+    while (rest[0] != '\0' && strcmp(rest, "/") != 0 &&
+           obstacle_of_key(buf_text(&key)) == OBSTACLE_NONE) {
         const size_t size = strcspn(rest + 1, "/"), start = key.size + 1;
         add(to, buf_bytes(&key), REVISION_NONE);
-        buf_append(&key, (struct bytes){(const uint8_t *)rest, size + 1});
-        const char *name = buf_text(&key) + start;
-        if ((size <= 2 && strspn(name, ".") == size) || size > NAME_MAX ||
-            depth + 1 >= SIDE_DEPTH_MAX || ignore_is_scratch(name)) {
+        put_name(&key, rest + 1, size);
+        if (ignore_is_scratch(buf_text(&key) + start)) {
             return;
         }
         rest += size + 1;
@@ -77,7 +91,7 @@ static void note_key(void *arg, char *key, int64_t revision)
 
 /* --- from the directories --- */
 
-/* NOLINTNEXTLINE(misc-no-recursion): SIDE_DEPTH_MAX limits it */
+/* NOLINTNEXTLINE(misc-no-recursion): SHARE_DEPTH_MAX limits it */
 static int walk(struct place at, struct buf *key, int depth,
                 struct source_list *to)
 {
@@ -90,8 +104,12 @@ static int walk(struct place at, struct buf *key, int depth,
     }
     dir_each (name, &dir) {
         buf_printf(key, "/%s", name);
-        if (error == 0 && depth + 1 < SIDE_DEPTH_MAX &&
-            !ignore_is_scratch(name)) {
+        if (obstacle_of_key(buf_text(key)) != OBSTACLE_NONE) {
+            const bool is_control = depth == 0 && strcmp(name, ".keelfs") == 0;
+            if (!is_control) {
+                add(to, buf_bytes(key), REVISION_NONE);
+            }
+        } else if (error == 0 && !ignore_is_scratch(name)) {
             error = walk((struct place){dir.fd, name}, key, depth + 1, to);
         }
         key->size = size;

@@ -27,13 +27,14 @@ static const char *difference(const struct entry *local,
     return local->mode != shared->mode ? "another mode" : NULL;
 }
 
-size_t differences_list(struct ledger *l, size_t root)
+size_t differences_list(struct ledger *l, size_t root, const struct facts *f)
 {
     size_t count = 0;
     paths_observe(l);
     ledger_each(p, l)
     {
-        const char *how = key_root(p->key) == root && p->state != PATH_OWN
+        const char *how = key_root(p->key) == root && p->state != PATH_OWN &&
+                                  !rules_join_keeps(l, p, f)
                               ? difference(&p->local, &p->shared)
                               : NULL;
         if (how != NULL && count == 0) {

@@ -273,7 +273,9 @@ static void ask_about_differences(struct share_plan *p, const struct args *a)
 {
     struct ledger *l = &p->runner.world.ledger;
     for (size_t i = 0; i < l->roots_count; i++) {
-        p->differences += (p->joins >> i & 1) != 0 ? differences_list(l, i) : 0;
+        p->differences += (p->joins >> i & 1) != 0
+                              ? differences_list(l, i, &p->runner.world.facts)
+                              : 0;
     }
     if (p->differences > 0) {
         (void)printf("They are saved before they are replaced. To keep one as "

@@ -158,6 +158,24 @@ static bool preview(struct runner *r, enum share_request request)
     return replaces || (d.state == SHARE_LOST && request == REQUEST_PUBLISH);
 }
 
+/* Prints which paths the share does not carry. Returns whether there are any.
+ */
+static bool report_obstacles(const struct share_settings *s)
+{
+    scoped_arena arena = {0};
+    scoped_buf details = {0};
+    bool has_one = false;
+    share_state_read(share_machine_root(), s->name, SHARE_DETAILS, &details);
+    char *rest = arena_text(&arena, bytes_of(fields_get(&details, "findings")));
+    for (struct owners_finding one; owners_next_finding(&rest, &one);) {
+        if (strcmp(one.code, SHARE_NOT_CARRIED) == 0) {
+            ctl_warn("%s: %s", one.problem, one.remedy);
+            has_one = true;
+        }
+    }
+    return has_one;
+}
+
 void requests_resolve(const struct share_settings *s,
                       enum share_request request, bool is_confirmed)
 {
@@ -177,9 +195,23 @@ void requests_resolve(const struct share_settings *s,
                     "--yes");
     }
     const bool keeps_packaged = runner.world.decision.counts[PATH_PACKAGED] > 0;
+    const bool is_incomplete =
+        request == REQUEST_RESET ? runner.world.decision.lacks_shared_version
+                                 : runner.world.decision.counts[PATH_STUCK] > 0;
     runner_fini(&runner);
     if (requests_send(s, request, &why) != ST_OK) {
         ctl_fail(CTL_ERROR, "%s", why.text);
+    }
+    if (report_obstacles(s)) {
+        if (is_incomplete) {
+            ctl_fail(CTL_ERROR,
+                     "the other files of %s are equal, but those still differ",
+                     s->name);
+        }
+        (void)printf(
+            "The other files of %s are equal here and in the cluster%s.\n",
+            s->name, keeps_packaged ? ", apart from packages' changes" : "");
+        return;
     }
     (void)printf("This machine and the cluster have the same files of %s%s.\n",
                  s->name,

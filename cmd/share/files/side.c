@@ -91,6 +91,11 @@ int side_look(struct place at, bool is_root, struct reading *ret)
         S_ISDIR(s->st_mode) || S_ISLNK(s->st_mode) ||
         (S_ISREG(s->st_mode) && (size_t)s->st_size <= SIDE_SIZE_MAX);
     ret->is_foreign = error == EXDEV || (error == 0 && !is_ordinary);
+    if (S_ISREG(s->st_mode) && !is_ordinary) {
+        ret->obstacle = OBSTACLE_SIZE;
+    } else if (S_ISREG(s->st_mode) && (s->st_mode & (S_ISUID | S_ISGID)) != 0) {
+        ret->obstacle = OBSTACLE_SET_ID;
+    }
     return side_is_missing(error) ? 0 : error;
 }
 
@@ -103,6 +108,14 @@ static bool has_writer(int fd)
     }
     (void)fcntl(fd, F_SETLEASE, F_UNLCK);
     return false;
+}
+
+static bool is_immutable(int fd)
+{
+    struct statx found;
+    return statx(fd, "", AT_EMPTY_PATH, 0, &found) == 0 &&
+           (found.stx_attributes &
+            (STATX_ATTR_IMMUTABLE | STATX_ATTR_APPEND)) != 0;
 }
 
 static int read_link(const struct side *s, struct place at, struct entry *ret)
@@ -166,6 +179,7 @@ int side_read(const struct side *s, struct place at, bool is_root,
     if ((ret->stat.st_mode & S_IFMT) != type) {
         return EAGAIN;
     }
+    ret->is_immutable = !s->is_source && is_immutable(ret->fd);
     const int error = read_access(s, ret);
     return error == 0 && type == S_IFREG ? read_file(s, ret) : error;
 }

@@ -11,7 +11,6 @@
 #include "cmd/share/files/blobs.h"
 #include "lib/base/file_access.h"
 
-#define SIDE_DEPTH_MAX 100
 /* The largest value that a cluster can be set to accept. */
 #define SIDE_SIZE_MAX ((size_t)256 << 20)
 
@@ -37,9 +36,11 @@ bool side_is_missing(int error);
 struct reading {
     struct entry entry;
     struct stat stat;
-    bool is_foreign; /* a mount point, a special file, or too large */
-    bool is_open;    /* for writing; only known for a local file */
-    int fd;          /* of a file or directory, or -1 */
+    bool is_foreign;   /* a mount point, a special file, or too large */
+    bool is_open;      /* for writing; only known for a local file */
+    bool is_immutable; /* or append-only; likewise */
+    enum obstacle obstacle;
+    int fd; /* of a file or directory, or -1 */
 };
 void reading_close(struct reading *r);
 #define scoped_reading __attribute__((cleanup(reading_close))) struct reading

@@ -9,6 +9,7 @@
 #include "cmd/common/job.h"
 #include "cmd/share/local/authors.h"
 #include "cmd/share/rules/ignore.h"
+#include "cmd/share/rules/obstacles.h"
 #include "lib/base/clock.h"
 #include "lib/base/dir.h"
 #include "lib/base/safe_path.h"
@@ -190,6 +191,8 @@ static void update(struct local_scan *s, struct share_path *p,
     p->changed_ns = changed_ns;
     p->is_foreign = r->is_foreign;
     p->is_open = r->is_open;
+    p->is_immutable = r->is_immutable;
+    p->local_obstacle = r->obstacle;
     p->scanned.inode = is_settled ? r->stat.st_ino : 0;
     p->scanned.scan = s->scans;
 }
@@ -202,7 +205,8 @@ static bool is_current(const struct share_path *p, const struct stat *file)
     return S_ISREG(file->st_mode) && file->st_nlink == 1 &&
            p->scanned.inode == file->st_ino &&
            p->changed_ns == changed_ns_of(file) &&
-           entry_equal(&p->local, &p->shared);
+           (entry_equal(&p->local, &p->shared) ||
+            (p->state == PATH_STUCK && p->obstacle == OBSTACLE_SIZE));
 }
 
 struct walk {
@@ -214,7 +218,7 @@ struct walk {
 /* The next functions return 0 or an errno. */
 static int visit(struct walk *w, struct place at, int depth);
 
-/* NOLINTNEXTLINE(misc-no-recursion): SIDE_DEPTH_MAX limits it */
+/* NOLINTNEXTLINE(misc-no-recursion): SHARE_DEPTH_MAX limits it */
 static int visit_entries(struct walk *w, int fd, int depth)
 {
     scoped_dir dir = dir_of(fd);
@@ -235,13 +239,19 @@ static int visit_entries(struct walk *w, int fd, int depth)
     return dir.error == ENOENT ? 0 : dir.error;
 }
 
-/* NOLINTNEXTLINE(misc-no-recursion): SIDE_DEPTH_MAX limits it */
+/* NOLINTNEXTLINE(misc-no-recursion): SHARE_DEPTH_MAX limits it */
 static int visit(struct walk *w, struct place at, int depth)
 {
     struct local_scan *s = w->scan;
     struct share_path *p = ledger_get(s->side.ledger, buf_text(&w->key));
     scoped_reading r = {.fd = -1};
-    int error = depth < SIDE_DEPTH_MAX ? EAGAIN : ENAMETOOLONG;
+    const enum obstacle obstacle = obstacle_of_key(p->key);
+    if (obstacle != OBSTACLE_NONE) {
+        update(s, p,
+               &(struct reading){.is_foreign = true, .obstacle = obstacle});
+        return 0;
+    }
+    int error = EAGAIN;
     for (int i = 0; i < ATTEMPTS_MAX && error == EAGAIN; i++) {
         reading_close(&r);
         error = side_look(at, depth == 0, &r);

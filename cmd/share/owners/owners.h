@@ -73,6 +73,7 @@ bool owners_check(const char *name, const char *source,
 
 struct owners_finding {
     const char *code, *problem, *remedy;
+    const char *paths; /* separated by tabs; may be NULL */
 };
 /* Cuts the next such line off the text. Returns false at its end. */
 bool owners_next_finding(char **text, struct owners_finding *ret);

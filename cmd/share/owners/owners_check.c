@@ -388,6 +388,8 @@ bool owners_next_finding(char **text, struct owners_finding *ret)
 {
     ret->code = strsep(text, "\t");
     ret->problem = strsep(text, "\t");
-    ret->remedy = strsep(text, "\n");
+    char *rest = strsep(text, "\n");
+    ret->remedy = strsep(&rest, "\t");
+    ret->paths = rest;
     return ret->remedy != NULL;
 }

@@ -10,18 +10,22 @@ bool ignore_is_scratch(const char *name)
 {
     static const char *const patterns[] = {
         /* vim tests whether it can create a file with the name 4913. */
-        ".git", ".keelfs", "4913", ".ansible_tmp*",
+        ".git", "4913", ".ansible_tmp*",
         /* What package managers leave behind. */
         "*.dpkg-*", "*.ucf-*", "*.rpmnew", "*.rpmsave", "*.rpmorig",
         "*.rpmmoved", "*.pacnew", "*.pacorig", "*.pacsave", "*.pacsave.[0-9]*",
-        "*.apk-new", "._cfg[0-9][0-9][0-9][0-9]_*",
-        /* The mount gives these a special meaning. */
-        "%", "%[=+]*", "%value", "%new", "%2E", "%2E%2E", "%root"};
+        "*.apk-new", "._cfg[0-9][0-9][0-9][0-9]_*"};
     bool is_scratch = editor_files_match(name);
     for (size_t i = 0; i < count_of(patterns) && !is_scratch; i++) {
         is_scratch = fnmatch(patterns[i], name, 0) == 0;
     }
     return is_scratch;
+}
+
+bool ignore_is_reserved(const char *name)
+{
+    return fnmatch("@(.keelfs|%|%[=+]*|%value|%new|%2E|%2E%2E|%root)", name,
+                   FNM_EXTMATCH) == 0;
 }
 
 bool ignore_matches(const struct ledger *l, const char *key)

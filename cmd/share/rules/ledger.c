@@ -135,6 +135,7 @@ void ledger_prune(struct ledger *l)
         const uint32_t kinds =
             p->base.kind | p->loaded.kind | p->shared.kind | p->local.kind;
         if (kinds == ENTRY_NONE && !p->is_foreign &&
+            p->shared_obstacle == OBSTACLE_NONE &&
             !pair_differs(&p->own.known)) {
             omap_remove(&l->paths, &p->node);
             free(p);

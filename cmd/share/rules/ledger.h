@@ -36,7 +36,19 @@ enum path_state {
     PATH_INCOMING, /* only the shared version has changed */
     PATH_MERGED,   /* both have, and `merged` has the changes of both */
     PATH_CONFLICT,
+    PATH_STUCK, /* an obstacle keeps its change from the other side */
     PATH_STATES
+};
+
+/* Why a path is not carried; see obstacles.h. */
+enum obstacle {
+    OBSTACLE_NONE,
+    OBSTACLE_SIZE,
+    OBSTACLE_IMMUTABLE, /* or append-only, so it cannot be replaced here */
+    OBSTACLE_DEPTH,
+    OBSTACLE_NAME,
+    OBSTACLE_SET_ID, /* the file is carried, but without that bit */
+    OBSTACLES
 };
 
 enum package_change {
@@ -107,17 +119,23 @@ struct share_path {
 
     struct own_writes own;
 
+    /* What the last reading of each side has found. Of these, only a shared
+     * OBSTACLE_SET_ID is stored. */
+    enum obstacle local_obstacle, shared_obstacle;
+
     /* These come from a scan of the local files. */
     struct entry local; /* without the daemon's own changes */
     int64_t changed_ns; /* its ctime */
     bool is_foreign;    /* a mount point or a special file */
     bool is_open;       /* for writing */
-    bool needs_sync;    /* a power cut may still damage that version */
+    bool is_immutable;
+    bool needs_sync; /* a power cut may still damage that version */
     enum file_hold hold;
     struct scanned_file scanned;
 
     /* These come from rules.c and round.c. */
     enum path_state state;
+    enum obstacle obstacle;
     struct entry merged; /* missing if the versions cannot be merged */
     uint64_t merged_of;  /* a hash of those versions */
     struct entry tried;  /* what the service gets in this round */
@@ -157,6 +175,7 @@ struct ledger {
     struct share_root roots[SHARE_ROOTS_MAX];
     size_t roots_count;
     struct buf ignore; /* patterns, each with a NUL */
+    uint64_t size_max; /* of a file in the cluster; 0 if it is unknown */
 
     struct omap paths; /* of share_path, by key */
 

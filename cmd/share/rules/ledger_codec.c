@@ -10,7 +10,8 @@ enum {
     MAY_BE_MIRRORED = 4,
     KEEPS_COPY = 8,
     HAS_OWN_WRITES = 16,
-    IS_UNCLEAR = 32
+    IS_UNCLEAR = 32,
+    IS_SET_ID = 128 /* the shared file */
 };
 enum { HAS_HAD_SERVICE = 1, NEEDS_RELOAD = 2, NEEDS_RESTART = 4 };
 
@@ -59,7 +60,8 @@ static void write_path(struct buf *to, const struct share_path *p)
                           MAY_BE_MIRRORED * p->may_be_mirrored |
                           KEEPS_COPY * p->keeps_copy |
                           HAS_OWN_WRITES * pair_differs(&p->own.known) |
-                          IS_UNCLEAR * p->own.is_unclear;
+                          IS_UNCLEAR * p->own.is_unclear |
+                          IS_SET_ID * (p->shared_obstacle == OBSTACLE_SET_ID);
     write_sized(to, p->node.key);
     write_u8(to, flags);
     entry_write(to, &p->base);
@@ -167,6 +169,8 @@ static void read_path(struct reader *r, struct share_path *p)
     p->own.is_unclear = (flags & IS_UNCLEAR) != 0;
     p->may_be_mirrored = (flags & MAY_BE_MIRRORED) != 0;
     p->keeps_copy = (flags & KEEPS_COPY) != 0;
+    p->shared_obstacle =
+        (flags & IS_SET_ID) != 0 ? OBSTACLE_SET_ID : OBSTACLE_NONE;
 }
 
 /* Sets letters[i] to the present letter of the stored root i, or leaves it 0 if

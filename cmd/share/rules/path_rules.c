@@ -1,6 +1,7 @@
 #include "cmd/share/rules/path_rules.h"
 
 #include "cmd/share/rules/ignore.h"
+#include "cmd/share/rules/obstacles.h"
 #include "cmd/share/rules/own_writes.h"
 
 static bool has_local_change(const struct share_path *p)
@@ -20,7 +21,8 @@ static bool is_being_written(const struct share_path *p)
 
 bool path_has_edit(const struct share_path *p)
 {
-    return p->state != PATH_OWN && p->state != PATH_BUSY && has_local_change(p);
+    return p->state != PATH_OWN && p->state != PATH_BUSY &&
+           p->state != PATH_STUCK && has_local_change(p);
 }
 
 static void note_version(struct share_path *p)
@@ -291,4 +293,5 @@ void paths_classify(struct ledger *l, const struct facts *f)
         p->state = p->state == PATH_OWN ? PATH_OWN : state_of(l, p, f);
         note_version(p); /* the base may have moved */
     }
+    obstacles_mark(l);
 }

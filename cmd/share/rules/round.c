@@ -430,7 +430,8 @@ static bool blames_shared_files(const struct round *r, enum outcome earlier)
     const bool has_tried_all = installs(r)
                                    ? r->is_complete && !outcome_is_bad(earlier)
                                    : d->counts[PATH_INCOMING] == 0;
-    return has_tried_all && !d->has_edits && d->counts[PATH_BUSY] == 0;
+    return has_tried_all && !d->has_edits && d->counts[PATH_BUSY] == 0 &&
+           !d->lacks_shared_version;
 }
 
 static enum phase phase_take_back(struct round *r)
@@ -526,7 +527,8 @@ static bool has_tried_the_shared_files(const struct round *r)
     {
         const bool is_exempt =
             p->state == PATH_OWN ||
-            ((p->package != PACKAGE_NONE || p->hold >= HOLD_LONG) &&
+            ((p->package != PACKAGE_NONE || p->hold >= HOLD_LONG ||
+              p->state == PATH_STUCK) &&
              entry_equal(&p->shared, &p->base));
         has &= is_exempt || entry_equal(&p->shared, &p->tried);
     }

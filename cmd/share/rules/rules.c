@@ -2,6 +2,7 @@
 
 #include <fnmatch.h>
 
+#include "cmd/share/rules/obstacles.h"
 #include "cmd/share/rules/own_writes.h"
 #include "cmd/share/rules/path_rules.h"
 #include "lib/base/must.h"
@@ -217,21 +218,54 @@ static void give_up(struct ledger *l, struct share_path *p,
     }
 }
 
-static void join(struct ledger *l, size_t root)
+/* The cluster cannot have such a file, so its absence there is no removal. */
+static bool fits_only_here(const struct ledger *l, const struct share_path *p)
+{
+    return p->shared.kind == ENTRY_NONE && obstacle_is_too_large(l, &p->local);
+}
+
+/* A new machine gets the latest package. If another machine has the same file
+ * from its upgrade, the shared version is the older one. */
+static bool is_packaged_elsewhere(struct ledger *l, struct share_path *p,
+                                  const struct facts *f)
+{
+    const struct share_path *parent = ledger_parent(l, p);
+    const bool is_in_place =
+        p->local.kind != ENTRY_NONE ||
+        (parent != NULL && parent->local.kind == ENTRY_DIRECTORY);
+    const uint64_t print = entry_fingerprint(p->key, &p->local);
+    bool is = false;
+    for (size_t i = 0; i < f->others_count; i++) {
+        is |= versions_have(&f->others[i].packaged, print);
+    }
+    return is && is_in_place && print != entry_fingerprint(p->key, &p->shared);
+}
+
+bool rules_join_keeps(struct ledger *l, struct share_path *p,
+                      const struct facts *f)
+{
+    return fits_only_here(l, p) || is_packaged_elsewhere(l, p, f);
+}
+
+static void join(struct ledger *l, size_t root, const struct facts *f)
 {
     ledger_each(p, l)
     {
         if (key_root(p->key) == root && p->state != PATH_OWN) {
             own_writes_forget(p);
-            give_up(l, p, &p->local);
+            give_up(l, p, rules_join_keeps(l, p, f) ? &p->shared : &p->local);
+            if (is_packaged_elsewhere(l, p, f)) {
+                p->package = PACKAGE_PRISTINE;
+                p->packaged = p->local;
+            }
             p->loaded = p->local;
-            l->needs_restart |= !entry_equal(&p->local, &p->shared);
+            l->needs_restart |= !entry_equal(&p->base, &p->shared);
         }
     }
     l->joined |= UINT32_C(1) << root;
 }
 
-static void join_new_roots(struct ledger *l)
+static void join_new_roots(struct ledger *l, const struct facts *f)
 {
     if (l->joined == 0) {
         l->lost = LOST_NOT;
@@ -239,7 +273,7 @@ static void join_new_roots(struct ledger *l)
     for (size_t i = 0; i < l->roots_count; i++) {
         if ((l->joined >> i & 1) == 0 &&
             ledger_root(l, i)->shared.kind != ENTRY_NONE) {
-            join(l, i);
+            join(l, i, f);
         }
     }
 }
@@ -248,7 +282,7 @@ void rules_join(struct ledger *l, struct memory *m, const struct facts *f)
 {
     rules_note_scan(l, m);
     notice_old_side(l, m, f);
-    join_new_roots(l);
+    join_new_roots(l, f);
 }
 
 static bool has_all_roots(struct ledger *l, bool is_local)
@@ -298,7 +332,7 @@ static void take_request(struct reconciler *r)
             if (!own_writes_plan(p, r->facts, &p->shared)) {
                 own_writes_forget(p);
             }
-            give_up(l, p, &p->local);
+            give_up(l, p, fits_only_here(l, p) ? &p->shared : &p->local);
         }
     }
     l->lost = LOST_NOT;
@@ -393,8 +427,9 @@ static bool may_follow(struct reconciler *r)
 {
     const struct facts *f = r->facts;
     const struct memory *m = r->memory;
-    const bool can_judge =
-        may_claim(r) && f->service == SERVICE_RUNNING && !r->decision.has_edits;
+    const bool can_judge = may_claim(r) && f->service == SERVICE_RUNNING &&
+                           !r->decision.has_edits &&
+                           !r->decision.lacks_shared_version;
     if (outcome_is_bad(r->ledger->shared_failure.outcome)) {
         return false;
     }
@@ -498,24 +533,34 @@ static bool is_known_bad(struct reconciler *r)
 
 /* --- the plan --- */
 
+/* Whether the service is due to get the local version. */
+static bool is_unloaded(const struct share_path *p)
+{
+    return p->state != PATH_BUSY && p->state != PATH_STUCK &&
+           !entry_equal(&p->local, &p->loaded);
+}
+
 /* Returns whether a program is about to finish with a file. */
 static bool count_paths(struct reconciler *r)
 {
     bool is_open = false, is_paused = false;
     ledger_each(p, r->ledger)
     {
-        const bool is_unloaded =
-            p->state != PATH_BUSY && !entry_equal(&p->local, &p->loaded);
+        r->decision.lacks_shared_version |=
+            p->state == PATH_STUCK && !entry_equal(&p->shared, &p->base);
         r->decision.counts[p->state]++;
         r->decision.has_edits |= path_has_edit(p);
         r->has_incoming |= p->state == PATH_INCOMING || p->state == PATH_MERGED;
-        r->has_unloaded |= is_unloaded;
-        r->has_arrived |= is_unloaded && p->state == PATH_EQUAL;
-        r->has_outdated |= is_unloaded && p->state == PATH_INCOMING;
+        r->has_unloaded |= is_unloaded(p);
+        r->has_arrived |= is_unloaded(p) && p->state == PATH_EQUAL;
+        r->has_outdated |= is_unloaded(p) && p->state == PATH_INCOMING;
         is_open |= p->state == PATH_BUSY && p->is_open;
         is_paused |= p->state == PATH_BUSY && p->hold == HOLD_BRIEF;
         if (p->state == PATH_BUSY && p->hold != HOLD_NONE) {
             poll_later(r);
+        }
+        if (p->obstacle == OBSTACLE_IMMUTABLE) {
+            poll_later(r); /* chattr raises no event */
         }
     }
     struct memory *m = r->memory;
@@ -592,9 +637,7 @@ static bool changes_environment(const struct reconciler *r)
     {
         const bool is_incoming =
             p->state == PATH_INCOMING || p->state == PATH_MERGED;
-        const bool is_unloaded =
-            p->state != PATH_BUSY && !entry_equal(&p->local, &p->loaded);
-        if (is_unloaded ||
+        if (is_unloaded(p) ||
             (is_incoming && r->decision.plan.loads == LOADS_INCOMING)) {
             scoped_buf path = {0};
             ledger_put_path(r->ledger, p->key, false, &path);

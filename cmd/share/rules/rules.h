@@ -134,9 +134,10 @@ struct decision {
     size_t counts[PATH_STATES];
     struct share_version version;
     enum shared_files judged;
-    bool has_edits;      /* some local version is not the cluster's */
-    bool is_known_bad;   /* those edits have failed on another machine */
-    bool may_be_standby; /* so the machine writes nothing */
+    bool has_edits;            /* some local version is not the cluster's */
+    bool is_known_bad;         /* those edits have failed on another machine */
+    bool lacks_shared_version; /* a stuck path has not received its change */
+    bool may_be_standby;       /* so the machine writes nothing */
     struct machine_record record; /* this machine's, for the others */
     struct round_plan plan;       /* if the state is SHARE_DUE */
 };
@@ -151,6 +152,9 @@ void rules_note_scan(struct ledger *l, struct memory *m);
 /* Lets the shared files replace what the last scan has found in the paths that
  * are new to the share. rules_decide() does so too. */
 void rules_join(struct ledger *l, struct memory *m, const struct facts *f);
+/* Whether the local version stays in a join, although it differs. */
+bool rules_join_keeps(struct ledger *l, struct share_path *p,
+                      const struct facts *f);
 /* Records that a package has changed the path from `old` to `now`. */
 void rules_note_package(struct ledger *l, const char *key,
                         const struct entry *old, const struct entry *now,

@@ -7,11 +7,14 @@
 
 #include "cmd/common/job.h"
 #include "cmd/share/files/stage.h"
+#include "cmd/share/rules/obstacles.h"
 #include "cmd/share/state.h"
 #include "lib/base/mount_table.h"
 #include "lib/base/quote.h"
 #include "lib/base/safe_path.h"
 #include "lib/base/text.h"
+
+#define NAMED_SIZE_MAX 500 /* bytes of a path in a text */
 
 /* The parts that most texts need. */
 struct phrases {
@@ -20,6 +23,7 @@ struct phrases {
     const char *name;    /* of the share */
     const char *command; /* "keelfs share NAME" */
     struct buf *to;
+    const char *all_paths; /* of the last name_paths(), each after a tab */
 };
 
 __attribute__((format(printf, 2, 3))) static const char *
@@ -54,6 +58,13 @@ static void add(struct phrases *p, const char *code, const char *problem,
     buf_printf(p->to, "%s\t%s\t%s\n", code, problem, remedy);
 }
 
+/* Adds a finding about the paths that name_paths() has found last. */
+static void add_with_paths(struct phrases *p, const char *code,
+                           const char *problem, const char *remedy)
+{
+    buf_printf(p->to, "%s\t%s\t%s%s\n", code, problem, remedy, p->all_paths);
+}
+
 /* Returns "PATH" or "PATH (and 3 more)" for those that pass the test, or NULL.
  */
 static const char *name_paths(struct phrases *p,
@@ -61,15 +72,27 @@ static const char *name_paths(struct phrases *p,
                               const struct share_path **ret_first)
 {
     const struct ledger *l = &p->runner->world.ledger;
-    scoped_buf text = {0};
+    scoped_buf text = {0}, all = {0};
     size_t count = 0;
     ledger_each(path, l)
     {
-        if (test(path) && count++ == 0) {
-            ledger_put_path(l, path->key, false, &text);
+        scoped_buf one = {0};
+        if (!test(path)) {
+            continue;
+        }
+        const bool is_only_shared = path->obstacle != OBSTACLE_NONE &&
+                                    path->state != PATH_STUCK &&
+                                    path->local_obstacle == OBSTACLE_NONE;
+        ledger_put_path(l, path->key, is_only_shared, &one);
+        buf_append_byte(&all, '\t');
+        quote_put(&all, buf_bytes(&one), QUOTE_LINE);
+        if (count++ == 0) {
+            buf_printf(&text, "%.*s%s", NAMED_SIZE_MAX, buf_text(&one),
+                       one.size > NAMED_SIZE_MAX ? "..." : "");
             *ret_first = path;
         }
     }
+    p->all_paths = arena_text(&p->arena, buf_bytes(&all));
     if (count > 1) {
         buf_printf(&text, " (and %zu more)", count - 1);
     }
@@ -148,7 +171,8 @@ static void add_own_failure(struct phrases *p)
         (!outcome_is_bad(outcome) && !w->decision.is_known_bad)) {
         return;
     }
-    add(p, SHARE_HELD_BACK,
+    add_with_paths(
+        p, SHARE_HELD_BACK,
         say(p,
             "a change to the shared service %s is held back, because %s%s; the "
             "edit of %s is only on this machine",
@@ -190,7 +214,8 @@ static void add_shared_failure(struct phrases *p)
     const char *incoming = paths(p, is_incoming);
     if (w->decision.judged == FILES_BAD &&
         (incoming != NULL || w->decision.state != SHARE_IDLE)) {
-        add(p, SHARE_HELD_BACK,
+        add_with_paths(
+            p, SHARE_HELD_BACK,
             say(p,
                 "a change to the shared service %s is held back, because on %s "
                 "%s: it is only in the cluster",
@@ -200,7 +225,8 @@ static void add_shared_failure(struct phrases *p)
                 "it here: %s --reset",
                 w->ledger.roots[0].source, key, p->command));
     } else if (outcome_is_bad(own) && incoming != NULL) {
-        add(p, SHARE_HELD_BACK,
+        add_with_paths(
+            p, SHARE_HELD_BACK,
             say(p,
                 "a change to the shared service %s is held back, because on "
                 "this machine %s: it keeps its earlier %s",
@@ -256,7 +282,8 @@ static void add_differences(struct phrases *p)
     const struct share_path *first;
     const char *names = name_paths(p, is_in_conflict, &first);
     if (names != NULL) {
-        add(p, SHARE_CONFLICT,
+        add_with_paths(
+            p, SHARE_CONFLICT,
             say(p,
                 "%s of the shared service %s was changed both here and "
                 "elsewhere, so this machine keeps its own version",
@@ -266,7 +293,8 @@ static void add_differences(struct phrases *p)
     }
     names = paths(p, may_have_own_writes);
     if (names != NULL) {
-        add(p, SHARE_CONFLICT,
+        add_with_paths(
+            p, SHARE_CONFLICT,
             say(p,
                 "a change to %s of the shared service %s stays on this "
                 "machine, because it cannot be told from what the daemon has "
@@ -276,7 +304,8 @@ static void add_differences(struct phrases *p)
     }
     names = name_paths(p, is_edited_by_package, &first);
     if (names != NULL) {
-        add(p, SHARE_LOCAL_CHANGE,
+        add_with_paths(
+            p, SHARE_LOCAL_CHANGE,
             say(p,
                 "a package has changed %s of the shared service %s, and only "
                 "this machine has that",
@@ -295,7 +324,8 @@ static void add_busy_files(struct phrases *p)
     const char *names = name_paths(p, keeps_changing, &first);
     if (names != NULL) {
         const bool is_new = first->scanned.suspect == SUSPECT_NAME;
-        add(p, SHARE_BUSY_FILE,
+        add_with_paths(
+            p, SHARE_BUSY_FILE,
             say(p,
                 "%s %s of the shared service %s %s, so that is neither loaded "
                 "nor shared",
@@ -309,7 +339,8 @@ static void add_busy_files(struct phrases *p)
     }
     names = name_paths(p, is_open, &first);
     if (names != NULL && job_now_ns() - m->writing_ns >= WRITER_NS) {
-        add(p, SHARE_BUSY_FILE,
+        add_with_paths(
+            p, SHARE_BUSY_FILE,
             say(p,
                 "a program has %s of the shared service %s open for writing, "
                 "so that is neither shared nor replaced",
@@ -319,6 +350,90 @@ static void add_busy_files(struct phrases *p)
                 ignoring(p, key_rest(first->key))));
     }
 }
+
+/* --- paths that are not carried --- */
+
+static bool is_too_large(const struct share_path *p)
+{
+    return p->obstacle == OBSTACLE_SIZE;
+}
+
+static bool is_immutable(const struct share_path *p)
+{
+    return p->obstacle == OBSTACLE_IMMUTABLE;
+}
+
+static bool is_too_deep(const struct share_path *p)
+{
+    return p->obstacle == OBSTACLE_DEPTH;
+}
+
+static bool has_reserved_name(const struct share_path *p)
+{
+    return p->obstacle == OBSTACLE_NAME;
+}
+
+static bool has_set_id_bit(const struct share_path *p)
+{
+    return p->obstacle == OBSTACLE_SET_ID;
+}
+
+static void add_obstacle(struct phrases *p,
+                         bool (*test)(const struct share_path *),
+                         const char *problem, const char *remedy)
+{
+    const struct share_path *first;
+    const char *names = name_paths(p, test, &first);
+    if (names != NULL) {
+        const struct ledger *l = &p->runner->world.ledger;
+        const bool is_root = key_rest(first->key)[0] == '\0';
+        const char *pattern = first->obstacle == OBSTACLE_DEPTH
+                                  ? "DIRECTORY"
+                                  : key_rest(first->key);
+        add_with_paths(
+            p, SHARE_NOT_CARRIED,
+            say(p, "%s of the shared service %s %s", names, p->name, problem),
+            is_root ? say(p, "%s; or stop sharing it: %s --stop --directory %s",
+                          remedy, p->command,
+                          word(p, l->roots[key_root(first->key)].local))
+                    : say(p, "%s; or leave it out on each machine: %s", remedy,
+                          ignoring(p, pattern)));
+    }
+}
+
+static void add_obstacles(struct phrases *p)
+{
+    const uint64_t size_max = p->runner->world.ledger.size_max;
+    add_obstacle(
+        p, is_too_large,
+        say(p,
+            "is only on this machine, because a file in the cluster may have "
+            "at most %.3g MiB",
+            (double)(size_max != 0 ? size_max : SIDE_SIZE_MAX) / (1 << 20)),
+        say(p,
+            "move it elsewhere; or raise the members' --max-value-bytes, which "
+            "allows up to %zu MiB",
+            SIDE_SIZE_MAX >> 20));
+    add_obstacle(p, is_immutable,
+                 "does not get the shared version, because it or its directory "
+                 "is immutable or append-only on this machine",
+                 "find that with lsattr, and remove it with chattr -ia");
+    add_obstacle(p, is_too_deep,
+                 say(p,
+                     "is not carried, because a shared path must be less than "
+                     "%d levels deep, and have at most %d bytes",
+                     SHARE_DEPTH_MAX, SHARE_LENGTH_MAX),
+                 "move it up, or remove it");
+    add_obstacle(p, has_reserved_name,
+                 "is not carried, because the mount reserves that name",
+                 "rename it");
+    add_obstacle(p, has_set_id_bit,
+                 "is carried without its set-user-ID or set-group-ID bit, and "
+                 "a received version drops that bit",
+                 "remove the bit with chmod ug-s");
+}
+
+/* --- edits that are not published --- */
 
 static bool is_edited(const struct share_path *p)
 {
@@ -333,7 +448,8 @@ static void add_unpublished(struct phrases *p)
     if (edits == NULL || (!is_standby && r->unpublished.text[0] == '\0')) {
         return;
     }
-    add(p, SHARE_STALLED,
+    add_with_paths(
+        p, SHARE_STALLED,
         say(p,
             "the edit of %s of the shared service %s is only on this machine: "
             "%s",
@@ -365,6 +481,7 @@ void warnings_of_decision(struct runner *r, struct buf *to)
         add_differences(&p);
         add_busy_files(&p);
         add_unpublished(&p);
+        add_obstacles(&p);
     }
     arena_fini(&p.arena);
 }

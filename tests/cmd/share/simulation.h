@@ -15,6 +15,7 @@
 #define BYSTANDERS_MAX 10
 #define LINES_MAX      1024
 #define TEXT_MAX       128
+#define FILE_SIZE_MAX  10000 /* in the cluster */
 #define NEVER          INT64_MAX
 
 /* A directory precedes its contents. */
@@ -37,6 +38,7 @@ enum line_kind {
     LINE_GOOD,
     LINE_TYPO,     /* it fails everywhere */
     LINE_LOCAL,    /* it passes only on the machine `suits` */
+    LINE_LARGE,    /* a file with it is too large for the cluster */
     LINE_PACKAGED, /* a package has written it */
     LINE_OWN,      /* a daemon has written it */
     LINE_PARTIAL   /* a program that still has the file open has written it */
@@ -63,6 +65,7 @@ struct node {
     struct entry entry;
     int64_t stamp; /* the ctime, or in the cluster the revision */
     bool is_open;
+    bool is_immutable;
     bool is_unsynced; /* a power cut empties such a file */
     struct versions earlier;
 };
@@ -133,6 +136,7 @@ struct simulation {
 
     bool has_faults, only_appends, is_distant, is_traced;
     bool keeps_own_writes;
+    bool has_obstacles;       /* users write large files, and run chattr */
     bool loses_unsynced_data; /* when a storm switches a machine off */
     bool has_requests;        /* --publish may have spread a daemon's lines */
     bool restarts;            /* the service cannot reload */
@@ -230,9 +234,11 @@ void user_remove(struct machine *m, enum path top);
 /* The file loses its data in a power cut. That is excused only for a version
  * that is neither a saved base nor published. */
 void disk_lose_file(struct machine *m, enum path p);
-/* Removes every line that fails anywhere. */
+/* Removes every line that fails anywhere, or is too large. */
 void user_mend(struct machine *m);
 void user_edit(struct machine *m);
+/* It does nothing during an installation. */
+void user_chattr(struct machine *m, enum path p, bool is_immutable);
 /* The daemon appends a line to an existing file. */
 void daemon_write(struct machine *m, enum path p);
 void user_open(struct machine *m);
@@ -253,6 +259,10 @@ enum weather { WEATHER_EDITS, WEATHER_OPERATIONS, WEATHER_RESTORES };
 /* Ends with settle(). */
 void storm(enum weather weather);
 void machine_connect(struct machine *m, bool is_connected);
+/* The machine dies, and is removed from the cluster. */
+void machine_remove(struct machine *m);
+/* A new one with the same files takes its place, and joins. */
+void machine_replace(struct machine *m);
 void restore_cluster(const struct cluster *old);
 
 /* --- simulation_checks.c --- */

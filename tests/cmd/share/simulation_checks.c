@@ -5,9 +5,10 @@
 #define QUIET_NS  (70 * SECOND_NS) /* longer than any timer of the rules */
 #define SETTLE_NS (900 * SECOND_NS)
 
-static bool is_packaged(struct machine *m, enum path p)
+static bool may_differ(struct machine *m, enum path p)
 {
-    return ledger_get(&m->world.ledger, path_key(p))->package != PACKAGE_NONE;
+    const struct share_path *known = ledger_get(&m->world.ledger, path_key(p));
+    return known->package != PACKAGE_NONE || known->obstacle != OBSTACLE_NONE;
 }
 
 void require_same(struct machine *m, const struct tree *other, const char *what)
@@ -18,7 +19,7 @@ void require_same(struct machine *m, const struct tree *other, const char *what)
         const struct entry here = without_own_lines(e);
         const struct entry there = without_own_lines(&other->at[p].entry);
         require(p == AT_IGNORED || entry_equal(&here, &there) ||
-                    is_packaged(m, p) ||
+                    may_differ(m, p) ||
                     (other == &m->running && !entry_has_contents(e) &&
                      !entry_has_contents(&other->at[p].entry)),
                 "%s of machine %zu differs from %s in silence", path_key(p),
@@ -31,7 +32,9 @@ static bool has_reason(const struct machine *m)
 {
     const struct decision *d = &m->world.decision;
     const struct ledger *l = &m->world.ledger;
-    return d->counts[PATH_CONFLICT] + d->counts[PATH_BUSY] > 0 ||
+    return d->counts[PATH_CONFLICT] + d->counts[PATH_BUSY] +
+                   d->counts[PATH_STUCK] >
+               0 ||
            (d->may_be_standby && d->has_edits) || d->is_known_bad ||
            d->judged == FILES_BAD || outcome_is_bad(l->own_failure.outcome) ||
            outcome_is_bad(l->shared_failure.outcome);
@@ -156,6 +159,10 @@ void resolve(void)
 {
     each_machine(m)
     {
+        each_path(p)
+        {
+            user_chattr(m, p, false);
+        }
         package_install(m);
         if (m->files.at[AT_IGNORED].entry.kind != ENTRY_NONE) {
             tree_put(m, AT_IGNORED, ENTRY_MISSING);

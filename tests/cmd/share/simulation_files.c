@@ -39,7 +39,7 @@ void trace(const struct machine *m, const char *format, ...)
 static void trace_path(const struct machine *m, enum path p)
 {
     static const char *const kinds[] = {"none", "file", "directory", "link"};
-    static const char *const marks[] = {"",        "typo", "local",
+    static const char *const marks[] = {"",        "typo", "local", "large",
                                         "package", "own",  "part"};
     const struct tree *t = m != NULL ? &m->files : &sim.cluster.files;
     const struct entry *e = &t->at[p].entry;
@@ -155,6 +155,7 @@ struct entry file_of(const struct text *t, uint32_t mode)
     put_u32(e.hash, (uint32_t)i);
     for (size_t k = 0; k < t->count; k++) {
         e.size += 2 + t->lines[k] % 8;
+        e.size += sim.lines[t->lines[k]].kind == LINE_LARGE ? FILE_SIZE_MAX : 0;
     }
     return e;
 }
@@ -249,6 +250,12 @@ enum step_result tree_change(struct machine *m, struct change c)
             return STEP_OCCUPIED;
         }
     }
+    const bool changes_name =
+        c.from.kind != ENTRY_DIRECTORY || c.to.kind != ENTRY_DIRECTORY;
+    require(!t->at[c.path].is_immutable && (parent == PATHS || !changes_name ||
+                                            !t->at[parent].is_immutable),
+            "an installation fails at %s, which is immutable",
+            path_key(c.path));
     tree_put(m, c.path, &c.to);
     return STEP_DONE;
 }

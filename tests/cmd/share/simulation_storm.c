@@ -48,6 +48,24 @@ void machine_connect(struct machine *m, bool is_connected)
     machine_wake(m);
 }
 
+void machine_remove(struct machine *m)
+{
+    machine_power_off(m);
+    machine_connect(m, false);
+    trace(m, "is removed");
+    sim.cluster.records[m->index] = (struct machine_record){0};
+    cluster_notify(m);
+}
+
+void machine_replace(struct machine *m)
+{
+    machine_power_off(m);
+    buf_clear(&m->saved);
+    m->packaged_count = m->serial = 0;
+    m->has_packaged = false;
+    machine_connect(m, true);
+}
+
 /* An edit before the share's first look would hide that the files are old. */
 static void restore_machine(const struct backups *b, struct machine *m)
 {

@@ -183,6 +183,60 @@ static void story_of_packages(void)
             "a change that all machines have is not published");
 }
 
+/* The replacement gets the new package before or after the others publish it.
+ */
+static void story_of_a_removed_machine(void)
+{
+    const uint16_t line = line_new(LINE_PACKAGED, 0);
+    struct machine *dead = pick_machine();
+    const bool is_removed = pick(2) == 0;
+    machine_connect(dead, false);
+    each_machine(m)
+    {
+        package_upgrade(m, line);
+    }
+    simulate(60 * SECOND_NS);
+    if (is_removed) {
+        machine_remove(dead);
+        simulate(60 * SECOND_NS);
+    }
+    require(text_has(text_of(&tree_of(NULL)->at[AT_CONFFILE].entry), line) ==
+                is_removed,
+            "only a machine of the cluster may hold a package's change back");
+    machine_replace(dead);
+    settle_in_agreement();
+    require_everywhere(AT_CONFFILE, line, true);
+    require(text_has(text_of(&tree_of(NULL)->at[AT_CONFFILE].entry), line),
+            "a change that all machines have is not published");
+}
+
+static void story_of_obstacles(void)
+{
+    sim.has_obstacles = true;
+    story_of_edits();
+}
+
+/* One machine has a dump, and another an immutable file. */
+static void story_of_paths_that_stop_only_themselves(void)
+{
+    struct machine *m = &sim.machines[0], *locked = &sim.machines[1 + pick(2)];
+    const uint16_t dump = line_new(LINE_LARGE, 0);
+    const uint16_t line = line_new(LINE_GOOD, 0), held = line_new(LINE_GOOD, 0);
+    user_chattr(locked, AT_B, true);
+    user_write(m, pick(2) == 0 ? AT_D_X : AT_CONFFILE, 0, dump);
+    user_write(m, AT_B, 0, held);
+    user_write(m, AT_A, 0, line);
+    settle();
+    require_everywhere(AT_A, line, true);
+    require(m->world.decision.counts[PATH_STUCK] == 1 &&
+                locked->world.decision.counts[PATH_STUCK] == 1,
+            "a path that is not carried is not named");
+    user_chattr(locked, AT_B, false);
+    user_mend(m);
+    settle_in_agreement();
+    require_everywhere(AT_B, held, true);
+}
+
 /* As pg_dropcluster does, without the package manager. */
 static void story_of_a_removed_configuration(void)
 {
@@ -701,6 +755,21 @@ TEST(simulation, line_for_one_machine)
 TEST(simulation, packages)
 {
     run(story_of_packages, 10);
+}
+
+TEST(simulation, removed_machine)
+{
+    run(story_of_a_removed_machine, 10);
+}
+
+TEST(simulation, obstacles)
+{
+    run(story_of_obstacles, 100);
+}
+
+TEST(simulation, paths_that_stop_only_themselves)
+{
+    run(story_of_paths_that_stop_only_themselves, 10);
 }
 
 TEST(simulation, removed_configuration)

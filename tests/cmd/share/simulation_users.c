@@ -20,7 +20,9 @@ static bool may_edit(struct machine *m, enum path top)
                              m->right != CLAIM_DENIED);
     each_path(p)
     {
-        may &= !is_below(p, top) || !tree_of(m)->at[p].is_open;
+        const struct node *n = &tree_of(m)->at[p];
+        may &= !is_below(p, top) || (!n->is_open && !n->is_immutable);
+        may &= p != path_parent(top) || !n->is_immutable;
     }
     return may;
 }
@@ -121,7 +123,7 @@ void user_mend(struct machine *m)
         struct text t = {0};
         for (size_t i = 0; i < old->count; i++) {
             const enum line_kind kind = sim.lines[old->lines[i]].kind;
-            if (kind != LINE_TYPO && kind != LINE_LOCAL) {
+            if (kind != LINE_TYPO && kind != LINE_LOCAL && kind != LINE_LARGE) {
                 t.lines[t.count++] = old->lines[i];
             }
         }
@@ -182,6 +184,18 @@ static void change_kind(struct machine *m, enum path p)
     }
 }
 
+void user_chattr(struct machine *m, enum path p, bool is_immutable)
+{
+    struct node *n = &m->files.at[p];
+    const bool has_flags =
+        n->entry.kind == ENTRY_FILE || n->entry.kind == ENTRY_DIRECTORY;
+    if (has_flags && n->is_immutable != is_immutable &&
+        (!is_immutable || (!m->is_in_round && m->journal_count == 0))) {
+        trace(m, "gets chattr %ci %s", is_immutable ? '+' : '-', path_key(p));
+        n->is_immutable = is_immutable;
+    }
+}
+
 void user_edit(struct machine *m)
 {
     const enum path p = pick_file(), folder = pick(2) == 0 ? AT_D : AT_D_E;
@@ -189,6 +203,12 @@ void user_edit(struct machine *m)
     const size_t dice = sim.only_appends ? SIZE_MAX : pick(20);
     if (sim.keeps_own_writes && m != NULL && pick(3) == 0) {
         daemon_write(m, p);
+    } else if (sim.has_obstacles && m != NULL && pick(3) == 0) {
+        if (pick(3) == 0) {
+            user_write(m, p, 0, line_new(LINE_LARGE, 0));
+        } else {
+            user_chattr(m, pick(3) == 0 ? folder : p, pick(4) != 0);
+        }
     } else if (dice < 2) {
         const size_t old = t->count > 0 ? t->lines[pick(t->count)] : 0;
         user_write(m, p, old, line_new(LINE_GOOD, 0));

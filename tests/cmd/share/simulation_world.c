@@ -76,6 +76,7 @@ static void scan(struct machine *m)
             p->needs_sync |= p->changed_ns != n->stamp;
             p->changed_ns = n->stamp;
             p->is_open = n->is_open;
+            p->is_immutable = n->is_immutable;
             p->hold = at == AT_B && m->has_held_file ? HOLD_LONG : HOLD_NONE;
         }
     }
@@ -463,6 +464,8 @@ static void require_publishable(const struct machine *m, const struct step *s)
 {
     const struct text *t = text_of(&s->to);
     require(path_of(s->key) != AT_IGNORED, "an own file is published");
+    require(s->to.size <= FILE_SIZE_MAX,
+            "machine %zu uploads a file that is too large", m->index);
     for (size_t i = 0; i < t->count; i++) {
         require(sim.lines[t->lines[i]].kind != LINE_PARTIAL,
                 "machine %zu publishes an open file", m->index);
@@ -527,7 +530,8 @@ static void start_process(struct machine *m)
         .publish = publish,
         .ledger = {.roots = {{"/etc/app", "/cluster/etc/app"},
                              {"/etc/app.conf", "/cluster/etc/app.conf"}},
-                   .roots_count = 2},
+                   .roots_count = 2,
+                   .size_max = FILE_SIZE_MAX},
         .facts = {.jitter_ns = pick_ms(500),
                   .machine = {'m', (char)('0' + m->index)},
                   .others = m->others,

@@ -130,6 +130,8 @@ def a_key_pair_travels_whole_and_rights_survive(s, n1, n2, n3):
         install -o only1 -m 600 /dev/null only1; install -m 4755 /bin/true suid""")
     s.expect_words("/etc/nginx/{acl,sgid/f,a-map}", "new", "s", "a")
     s.eventually(n2, "test -e /etc/nginx/suid")
+    s.expect_warning("share_not_carried", n1)
+    n1.must("chmod u-s /etc/nginx/suid")
     n1.must("! setpriv --reuid nobody --regid 0 --clear-groups cat /etc/nginx/acl")
     n2.must(AS_WWW + "cat /etc/nginx/acl")
     n2.must("cd /etc/nginx; [[ ! a-map -ot z-source && ! -u suid ]]")

@@ -122,6 +122,62 @@ def a_file_that_is_open_for_writing_is_neither_published_nor_replaced(base):
         expect_sides(share, {"conf": b"b\n2\n3\n4\nthere\n"})
 
 
+# --- paths that cannot be carried ---
+
+def not_carried(share):
+    """Returns the paths that the findings name."""
+    return sorted(path for line in share.field("findings", "details").splitlines() for path in line.split("\t")[3:])
+
+
+@test(limit=120)
+def a_path_that_cannot_be_carried_stops_only_itself_and_is_named(base):
+    rig.need_root("a share")
+    local, deep = base + "/etc/app", "d/" * 99 + "deep"
+    fill(local, {"conf": b"0", "first-dump": bytes(3 << 20)})
+    with Member(base=base, mounts=("a",), arguments=["--max-value-bytes", str(2 << 20)]).serve_clients() as node:
+        with Share(base, base + "/a", base + "/a/app", local) as share:
+            share.settle("share_not_carried")
+            with stopped(share):
+                fill(local, {"conf": b"1", "dump": bytes(3 << 20), "%value": b"", deep: b"", "helper": b"", "x~": b""})
+                os.chmod(local + "/helper", 0o4750)
+                put(share.source + "/tool", b"")
+                os.chmod(share.source + "/tool", 0o2755)
+                share.run(rig.keelfs(), "--endpoints", node.endpoint, "put", "/app/%new", "")
+            named = [local + "/" + name for name in ("%value", deep, "dump", "first-dump", "helper")]
+            named = sorted(named + [share.source + "/%new", share.source + "/tool"])
+            for _ in "first", "after a restart":
+                share.settle(*["share_not_carried"] * 4)
+                expect_equal(not_carried(share), named)
+                with stopped(share):
+                    pass
+            share.settle(*["share_not_carried"] * 4)
+            expect("at most 2 MiB" in share.field("findings", "details"), "the limit is not given")
+            expect_equal([read_or_none(share.source + name) for name in ("/conf", "/helper", "/dump")], [b"1", b"", None])
+            share.order("reset")
+            put(local + "/dump", b"small")
+            share.settle(*["share_not_carried"] * 4)
+            expect_equal([read(share.source + "/dump"), len(read(local + "/first-dump"))], [b"small", 3 << 20])
+
+
+@test(limit=90, needs=["chattr"])
+def an_immutable_path_gets_its_change_later_and_holds_no_other_back(base):
+    with sharing(base, {"conf": b"0", "locked": b"0", "closed/old": b"0"}) as share:
+        paths = [share.directory + "/locked", share.directory + "/closed"]
+        if subprocess.run(["chattr", "+i", *paths], capture_output=True).returncode != 0:
+            raise tap.Skip("this filesystem or container has no immutable files")
+        new = {"conf": b"1", "locked": b"1", "closed/old": b"0", "closed/sub/new": b"1"}
+        try:
+            with stopped(share):
+                fill(share.source, new)
+            share.settle("share_not_carried")
+            expect_sides(share, {"conf": b"1", "locked": b"0", "closed/old": b"0"}, new)
+            expect_equal(not_carried(share), [paths[1] + "/sub", paths[1] + "/sub/new", paths[0]])
+        finally:
+            subprocess.check_call(["chattr", "-i", *paths])
+        tap.wait_until(lambda: tree(share.directory) == new, 30, "the installation")
+        share.settle()
+
+
 # --- failures ---
 
 OLD, NEW = {"conf": b"good\n", "gone/old": b"0"}, {"conf": b"typo\n", "sub/new": b"1"}
@@ -370,7 +426,7 @@ def an_acl_stays_local_and_opens_the_file_nowhere_else(base):
         expect_equal([os.stat(path).st_mode & 0o7777 for path in (local, shared)], [0o640, 0o600], "the modes")
         put(shared, b"1")
         os.chmod(shared, 0o4600)
-        share.settle()
+        share.settle("share_not_carried")
         expect_equal((read(local), os.getxattr(local, ACL), os.stat(local).st_mode & 0o7777), (b"1", acl, 0o640))
 
 
