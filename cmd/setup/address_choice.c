@@ -127,7 +127,7 @@ static bool seems_floating(const struct search *s,
     for (const struct interface_address *b = s->all; b < s->all + s->count;
          b++) {
         has_other |= strcmp(a->interface, b->interface) == 0 && !b->is_unfit &&
-                     a->subnet.family == b->subnet.family &&
+                     !b->is_loopback && a->subnet.family == b->subnet.family &&
                      !has_host_prefix(b);
     }
     return has_other && has_host_prefix(a);
@@ -182,8 +182,10 @@ static int rank_of(const struct search *s, const struct interface_address *a)
         a == source && (a->subnet.family == AF_INET || !is_floating);
     const bool is_in_its_subnet =
         source != NULL && subnet_has(&a->subnet, source->text);
-    return 8 * rank_link(s, a) + 4 * is_source + 2 * !is_floating +
-           is_in_its_subnet;
+    const bool is_default_source =
+        a->is_default_source && a->subnet.family == AF_INET;
+    return 16 * rank_link(s, a) + 8 * is_source + 4 * !is_floating +
+           2 * is_in_its_subnet + is_default_source;
 }
 
 /* Of equals, the oldest wins: an interface lists IPv4 addresses from the oldest

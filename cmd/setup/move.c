@@ -17,6 +17,7 @@
 #include "cmd/local/clone_check.h"
 #include "cmd/local/units.h"
 #include "cmd/setup/firewall.h"
+#include "cmd/setup/nat_check.h"
 #include "lib/base/text.h"
 #include "lib/net/interfaces.h"
 #include "lib/net/peer/peer_address.h"
@@ -171,9 +172,10 @@ static void check_contact(const struct machine *m, const char *address,
     (void)snprintf(ret_local, NI_MAXHOST, "%s", q.local_host);
 }
 
-/* Returns true if this member and the ones that respond can be a quorum. */
+/* Returns true if this member and the ones that respond can be a quorum. Lists
+ * the addresses of the latter in `ret_others`. */
 static bool expects_quorum(const struct machine *m, const char *list,
-                           const char *contact)
+                           const char *contact, struct buf *ret_others)
 {
     char id[PKI_ID_SIZE];
     scoped_buf addresses = {0}, responders = {0};
@@ -196,6 +198,7 @@ static bool expects_quorum(const struct machine *m, const char *list,
             r->status == ST_OK ? fields_get(&r->response, "id") : r->address;
         if (r->status != ST_IO && fields_has(&responders, other, "")) {
             fields_set(&responders, other, "true");
+            buf_printf(ret_others, "%s,", r->address);
             running++;
         }
     }
@@ -295,7 +298,7 @@ static struct member_address choose_address(const struct member_address *old,
 static void move_member(const struct machine *m, const struct args *a,
                         const char *contact, const char *local_host)
 {
-    scoped_buf settings = {0}, members = {0}, address = {0};
+    scoped_buf settings = {0}, members = {0}, address = {0}, others = {0};
     struct fault why;
     ctl_check(file_read(m->pki, PKI_MEMBERS, &members, &why), &why);
     (void)settings_read(m, SETTINGS_EFFECTIVE, &settings);
@@ -313,7 +316,15 @@ static void move_member(const struct machine *m, const struct args *a,
     to.address =
         choose_address(&from.address, address_read_flags(a), local_host);
     check_place(&from, &to, enroll_is_running(data));
-    const bool has_quorum = expects_quorum(m, buf_text(&members), contact);
+    const bool has_quorum =
+        expects_quorum(m, buf_text(&members), contact, &others);
+    const bool has_new_public_address =
+        address_is_translated(&to.address) &&
+        strcmp(to.address.host, from.address.host) != 0;
+    /* Without another running member, a typo cannot cost a quorum. */
+    if (has_new_public_address && others.size > 0 && !args_given(a, "listen")) {
+        nat_check_move(m, &to.address, to.port, buf_text(&others));
+    }
     if (contact[0] != '\0') {
         (void)route_search(m->pki, contact); /* the server repeats it */
         add_contact(m, contact);

@@ -5,10 +5,26 @@
 #include <unistd.h>
 
 #include "cmd/ctl/message.h"
+#include "lib/base/text.h"
+#include "lib/pki/copy.h"
+#include "lib/pki/survey.h"
 
 #define REQUEST_MS 30000
 
 enum outcome { OUTCOME_UNKNOWN, OUTCOME_ARRIVED, OUTCOME_LOST };
+
+/* Closes the listener, and returns whether a connection was waiting there. */
+static bool has_had_connection(int listener)
+{
+    const int connection = accept4(listener, NULL, NULL, SOCK_CLOEXEC);
+    if (connection >= 0) {
+        (void)close(connection);
+    }
+    (void)close(listener);
+    return connection >= 0;
+}
+
+/* --- a machine that joins --- */
 
 /* Another machine may have the same private address, so only a connection that
  * arrives here counts. */
@@ -32,14 +48,10 @@ static enum outcome try_target(const struct provision *i, const char *contact,
                                       .body = buf_bytes(&body),
                                       .timeout_ms = REQUEST_MS},
                 &response, &why);
-    const int connection = accept4(fd, NULL, NULL, SOCK_CLOEXEC);
-    if (connection >= 0) {
-        (void)close(connection);
-    }
-    (void)close(fd);
-    return st != ST_OK       ? OUTCOME_UNKNOWN
-           : connection >= 0 ? OUTCOME_ARRIVED
-                             : OUTCOME_LOST;
+    const bool has_arrived = has_had_connection(fd);
+    return st != ST_OK   ? OUTCOME_UNKNOWN
+           : has_arrived ? OUTCOME_ARRIVED
+                         : OUTCOME_LOST;
 }
 
 void nat_check(struct provision *i, const char *contact, const char *seen,
@@ -62,4 +74,60 @@ void nat_check(struct provision *i, const char *contact, const char *seen,
                  "To change it later, run 'keelfs move --address'.\n",
                  seen);
     (void)snprintf(a->host, sizeof a->host, "%s", seen);
+}
+
+/* --- a member that moves --- */
+
+/* The running server answers if it has the port. Otherwise this process
+ * listens, and sees the connection arrive. */
+static enum outcome try_new_address(const struct machine *m,
+                                    const struct member_address *a,
+                                    int64_t port, const char *others)
+{
+    char id[PKI_ID_SIZE], site[PKI_HASH_SIZE];
+    scoped_buf url = {0}, request = {0};
+    struct pki_survey all;
+    struct fault unused;
+    machine_id(m->pki, id);
+    pki_site(m->pki, site);
+    buf_puts(&url, "https://");
+    pki_write_address(a->host, port + 1, &url);
+    fields_set(&request, "id", id);
+    fields_set(&request, "site", site);
+    fields_set(&request, "url", buf_text(&url));
+    const int fd = address_listen(a->listen, port + 2, &unused);
+    pki_survey(others,
+               &(struct pki_request){.dir = m->pki,
+                                     .operation = "try-address",
+                                     .body = buf_bytes(&request),
+                                     .timeout_ms = REQUEST_MS},
+               &all);
+    bool has_arrived = fd >= 0 && has_had_connection(fd), was_tried = false;
+    for (const struct pki_reply *r = all.replies; r < all.replies + all.count;
+         r++) {
+        was_tried |= r->status == ST_OK;
+        has_arrived |= fields_number(&r->response, "reached") != 0;
+    }
+    pki_survey_fini(&all);
+    return has_arrived ? OUTCOME_ARRIVED
+           : was_tried ? OUTCOME_LOST
+                       : OUTCOME_UNKNOWN;
+}
+
+void nat_check_move(const struct machine *m, const struct member_address *a,
+                    int64_t port, const char *others)
+{
+    const enum outcome outcome = try_new_address(m, a, port, others);
+    if (outcome != OUTCOME_ARRIVED) {
+        ctl_fail(CTL_ERROR,
+                 "this machine does not have the address %s, and %s. Check it "
+                 "for a typo, and forward TCP ports %" PRId64 " to %" PRId64
+                 " to %s. To use it anyway, for example if it works only from "
+                 "outside the members' network, add --listen %s",
+                 a->host,
+                 outcome == OUTCOME_LOST
+                     ? "no other member reaches this machine there"
+                     : "no other member could try it",
+                 port, port + 2, a->listen, a->listen);
+    }
 }

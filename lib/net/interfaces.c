@@ -5,10 +5,14 @@
 #include <linux/if_addr.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "lib/base/file.h"
 #include "lib/base/must.h"
 #include "lib/base/text.h"
+#include "lib/net/peer/peer_address.h"
+
+constexpr uint16_t DISCARD_PORT = 9;
 
 /* --- subnets --- */
 
@@ -67,10 +71,10 @@ bool ip_is_private(const char *address)
 
 /* --- interfaces --- */
 
-/* The tables in /proc/net. One that is too long keeps its start, which has the
- * default routes of IPv4. */
+/* What getifaddrs() does not tell. */
 struct tables {
-    struct buf routes, routes_v6, addresses_v6;
+    struct buf addresses_v6; /* /proc/net/if_inet6 */
+    char source_v4[INET6_ADDRSTRLEN], source_v6[INET6_ADDRSTRLEN];
 };
 
 static const uint8_t *bytes_in(const struct sockaddr *a)
@@ -80,26 +84,38 @@ static const uint8_t *bytes_in(const struct sockaddr *a)
                : ((const struct sockaddr_in6 *)a)->sin6_addr.s6_addr;
 }
 
-static bool has_default_route(struct tables *t,
-                              const struct interface_address *a)
+/* Asks the kernel which address it would use as the source for a distant host,
+ * which takes metrics, rules and a route's own source into account. `ret` stays
+ * empty if there is no route. Connecting a UDP socket sends nothing. */
+static void find_default_source(const char *distant, char ret[INET6_ADDRSTRLEN])
 {
-    static const char any[] = "00000000000000000000000000000000 00 ";
-    scoped_buf wanted = {0};
-    if (a->subnet.family == AF_INET) {
-        buf_printf(&wanted, "\n%s\t00000000\t", a->interface);
-        return strstr(buf_text(&t->routes), buf_text(&wanted)) != NULL;
+    union peer_socket_address at = {.v6 = {.sin6_port = htons(DISCARD_PORT)}};
+    const bool is_v4 = inet_pton(AF_INET, distant, &at.v4.sin_addr) == 1;
+    must(is_v4 || inet_pton(AF_INET6, distant, &at.v6.sin6_addr) == 1);
+    at.any.sa_family = is_v4 ? AF_INET : AF_INET6;
+    socklen_t size = peer_address_size(&at);
+    const int fd = socket(at.any.sa_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    if (fd < 0) {
+        return;
     }
-    /* A line begins with the destination, and ends with the interface. */
-    buf_printf(&wanted, " %s", a->interface);
-    for (const char *line = buf_text(&t->routes_v6); line[0] != '\0';) {
-        const char *end = strchrnul(line, '\n');
-        if (strncmp(line, any, strlen(any)) == 0 &&
-            memcmp(end - wanted.size, wanted.data, wanted.size) == 0) {
-            return true;
+    if (connect(fd, &at.any, size) == 0 &&
+        getsockname(fd, &at.any, &size) == 0) {
+        (void)inet_ntop(at.any.sa_family, bytes_in(&at.any), ret,
+                        INET6_ADDRSTRLEN);
+    }
+    (void)close(fd);
+}
+
+static void mark_default_routes(struct interface_address *all, size_t count)
+{
+    for (const struct interface_address *source = all; source < all + count;
+         source++) {
+        for (size_t i = 0; source->is_default_source && i < count; i++) {
+            all[i].has_default_route |=
+                all[i].subnet.family == source->subnet.family &&
+                strcmp(all[i].interface, source->interface) == 0;
         }
-        line = end + (end[0] != '\0');
     }
-    return false;
 }
 
 static bool is_unfit_v6(struct tables *t, const struct interface_address *a)
@@ -125,7 +141,6 @@ static struct interface_address describe(struct tables *t,
 {
     const int family = i->ifa_addr->sa_family;
     struct interface_address a = {.subnet.family = family,
-                                  .is_loopback = i->ifa_flags & IFF_LOOPBACK,
                                   .has_carrier = i->ifa_flags & IFF_RUNNING};
     /* The label of an alias, such as eth0:1, begins with its interface. */
     (void)snprintf(a.interface, sizeof a.interface, "%.*s",
@@ -136,7 +151,10 @@ static struct interface_address describe(struct tables *t,
     }
     (void)inet_ntop(family, a.subnet.bytes, a.text, sizeof a.text);
     a.is_unfit = family == AF_INET6 && is_unfit_v6(t, &a);
-    a.has_default_route = !a.is_loopback && has_default_route(t, &a);
+    a.is_loopback = ip_is_loopback(a.text);
+    a.is_default_source =
+        !a.is_loopback &&
+        strcmp(a.text, family == AF_INET ? t->source_v4 : t->source_v6) == 0;
     return a;
 }
 
@@ -148,8 +166,10 @@ size_t interfaces_list(struct interface_address **ret)
     *ret = NULL;
     /* After a failure, nothing is known, and the callers report that. */
     (void)getifaddrs(&all);
-    (void)!file_read("/proc/net", "route", &t.routes, NULL);
-    (void)!file_read("/proc/net", "ipv6_route", &t.routes_v6, NULL);
+    /* These addresses are reserved for documentation, so no network has them.
+     */
+    find_default_source("198.51.100.1", t.source_v4);
+    find_default_source("2001:db8:ffff::1", t.source_v6);
     (void)!file_read("/proc/net", "if_inet6", &t.addresses_v6, NULL);
     for (const struct ifaddrs *i = all; i != NULL; i = i->ifa_next) {
         const int family = i->ifa_addr != NULL ? i->ifa_addr->sa_family : 0;
@@ -160,8 +180,7 @@ size_t interfaces_list(struct interface_address **ret)
         }
     }
     freeifaddrs(all);
-    buf_fini(&t.routes);
-    buf_fini(&t.routes_v6);
+    mark_default_routes(*ret, count);
     buf_fini(&t.addresses_v6);
     return count;
 }

@@ -30,8 +30,10 @@ struct interface_address {
     struct subnet subnet;
     /* It is temporary, deprecated, a duplicate, or IPv6's link-local one. */
     bool is_unfit;
-    bool is_loopback, has_carrier;
-    bool has_default_route; /* its interface has one, of its family */
+    bool is_loopback; /* like 127.0.0.1; `lo` can have other addresses too */
+    bool has_carrier;
+    bool is_default_source; /* the kernel uses it for distant hosts */
+    bool has_default_route; /* its interface has that source, of its family */
 };
 
 /* Lists the addresses of the interfaces that are up. The caller frees *ret. */

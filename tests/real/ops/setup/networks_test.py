@@ -93,6 +93,19 @@ def init_takes_a_permanent_address_or_the_named_one(base):
         says(m.set_up("init", "--address", value, status=128), text)
 
 
+@test(needs=NEEDS)
+def init_takes_the_source_that_the_kernel_uses(base):
+    """`ip route get` gives the expected address."""
+    switch = Switch()
+    m = Host(base, "n1", switch, "10.9.0.1/24")
+    m.plug(switch, "eth1", "10.8.0.1/24")
+    for change in ("ip route add default via 10.9.0.254 metric 700; ip route add default via 10.8.0.254 metric 100",
+                   "ip address add 10.7.0.1/24 dev eth1; ip route add default via 10.7.0.254 metric 50",
+                   "ip address add 10.6.0.1/32 dev lo; ip route add default via 10.9.0.254 src 10.6.0.1 metric 10"):
+        m.sh(change)
+        expect_equal(chosen(m)[0], re.search(r"src (\S+)", m.sh("ip route get 203.0.113.9"))[1], change)
+
+
 @test(limit=90, needs=NEEDS)
 def a_mistyped_address_is_not_taken_for_nat(base):
     m, rented = Host(base, "n1", Switch(), "10.9.0.1/24"), Host(base, "rented", Switch(), "203.0.113.5/32")
@@ -261,6 +274,24 @@ def a_member_behind_nat_serves_both_sides(base):
         expect_equal(calls.read(m.mount + "/file"), b"one", "the file on " + m.name)
 
 
+@test(limit=120, needs=NAT_NEEDS)
+def move_has_a_public_address_tried_first(base):
+    internet = Switch()
+    site = NatNetwork(internet, "203.0.113.101", {"10.0.0.2": "203.0.113.2"})
+    n1, n2 = Host(base, "n1", internet, "203.0.113.9/24"), Host(base, "n2", site, "10.0.0.2/24")
+    start(n1, "init", "--tokens", "0")
+    start(n2, *invitation(n1), "--address", "203.0.113.2")
+    settings = n2.read("etc/keelfs/member.env")
+    for typo in "203.0.113.22", "203.0.113.9":  # nothing is there; another member is there
+        says(n2.run("move", "--address", typo, status=1), "no other member reaches this machine", "--listen 10.0.0.2")
+    expect_equal(n2.read("etc/keelfs/member.env"), settings, "the settings after a refused move")
+    for is_running in True, False:
+        says(n2.run("move", "--address", "203.0.113.22", "--listen", "10.0.0.2"), "address is 203.0.113.22,")
+        if not is_running:
+            n2.stop()
+        says(n2.run("move", "--address", "203.0.113.2"), "address is 203.0.113.2,")
+
+
 @test(limit=120, needs=NAT_NEEDS, soak="waits for timeouts")
 def join_fails_only_if_the_machine_cannot_mount(base):
     internet = Switch()
@@ -375,7 +406,8 @@ def a_private_cluster_gets_public_addresses(base):
     status = await_status(outside, "n2 advertises 10.0.0.2:2381")
     expect("firewall" not in done.stderr + status, "the firewall is blamed")
     for n, m in enumerate((n1, n2), 1):
-        says(m.run("move", "--address", "203.0.113.%d" % n), "listens on 10.0.0.%d" % n)
+        # The router does not forward the other member's connections to a public address.
+        says(m.run("move", "--address", "203.0.113.%d" % n, "--listen", "eth0"), "listens on 10.0.0.%d" % n)
         m.stop()
         m.start()
         tap.wait_until(lambda: "203.0.113.%d:2380" % n in m.attempt("member", "list").stdout, 60, "the new URL")
