@@ -21,6 +21,9 @@
  * service only waits for its timer. It has the lease of the leader's key, and
  * the value "job" unless the service may be a daemon. */
 #define LEADERS_WAITING ".waiting@"
+/* The key LOCK + LEADERS_LAST_RUN holds the Unix time, in nanoseconds, at which
+ * a timer with Persistent=yes last started the service. It has no lease. */
+#define LEADERS_LAST_RUN ".last-run"
 /* The local file LEADERS_STATE + NAME/ + LEADERS_ENDED says why the service
  * last made this machine hand over. */
 #define LEADERS_STATE "/run/keelfs-leader/"

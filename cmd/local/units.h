@@ -47,7 +47,7 @@ enum unit_load {
 enum unit_active {
     SYSTEMD_OTHER,
     SYSTEMD_ACTIVE,
-    SYSTEMD_RELOADING,
+    SYSTEMD_RELOADING, /* or refreshing its mounts or credentials */
     SYSTEMD_INACTIVE,
     SYSTEMD_FAILED,
     SYSTEMD_ACTIVATING,
@@ -86,7 +86,8 @@ struct unit {
     bool cannot_reload, can_stop, refuses_manual_stop, stop_has_no_timeout;
     bool has_reload_command; /* that does something */
     bool has_stop_command;
-    bool starts_early; /* it has no default dependencies */
+    bool is_persistent; /* a timer that makes up missed runs */
+    bool starts_early;  /* it has no default dependencies */
     int64_t restarts, main_pid, control_pid, main_code, main_status;
     /* By units_clock_us(); 0 means never. */
     int64_t inactive_exit_us, active_enter_us, active_exit_us;

@@ -50,6 +50,14 @@ TEST(units, lines_in_a_command_are_no_properties)
     EXPECT_TEXT(b->status_text, "");
 }
 
+TEST(units, a_refresh_is_a_kind_of_reload)
+{
+    scoped_arena arena = {0};
+    const struct units found =
+        units_parse(&arena, bytes_of("ActiveState=refreshing\n"));
+    EXPECT(found.count == 1 && found.all[0].active == SYSTEMD_RELOADING);
+}
+
 TEST(units, a_dependency_keeps_its_backslashes)
 {
     scoped_buf text = {0};
