@@ -9,6 +9,10 @@
 #define PLAIN_HINT                                                             \
     "; if the server uses TLS, start the endpoint with https:// and give the " \
     "CA certificate with "
+/* See cmd/server/private_port.h. */
+#define PRIVATE_HINT                                                           \
+    ". If it has no TLS and no authentication, it may admit only root and "    \
+    "its own user, as its log then says"
 
 /* Texts of Go's gRPC library. Servers send them, and the session imitates them
  * for its own limits, as etcdctl does. */

@@ -33,6 +33,7 @@
 #include "cmd/server/lifecycle_internal.h"
 #include "cmd/server/log_files.h"
 #include "cmd/server/mount_host.h"
+#include "cmd/server/private_port.h"
 #include "cmd/server/start_checks.h"
 #include "lib/base/log_access.h"
 #include "node/isolation.h"
@@ -289,12 +290,17 @@ static enum status start_node(struct server *s, struct fault *reterr)
     options.keeps_last_known = keeps_last_known(s);
     options.taking_over = progress_moved;
     options.on_join_retry = notify_alive;
+    const bool gets_private_port = private_port_is_due(s->options);
     progress_begin("migrating from etcd", NULL);
     enum status st = node_start(s->loop, &options, node_is_ready,
                                 node_has_failed, s, &s->node, reterr);
     progress_end();
     if (st != ST_OK) {
         s->node = NULL;
+        return st;
+    }
+    st = gets_private_port ? private_port_mark(s->options, reterr) : ST_OK;
+    if (st != ST_OK) {
         return st;
     }
     if (options.force_new_cluster) {

@@ -4,7 +4,7 @@
 
 /* Returns true if root, or the user that runs this process, has made the
  * accepted connection: to a unix socket, or from the address that it reached.
- * This only gives the connection priority, and grants no permission. */
+ * Returns false if the kernel does not say. */
 bool local_peer_is_root(int fd);
 
 #endif

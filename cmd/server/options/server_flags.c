@@ -124,7 +124,9 @@ const struct flag server_flags[] = {
          "single-node cluster listens only if this flag or "
          "--initial-advertise-peer-urls is given"),
     USED(URLS, "listen-client-urls", "http://localhost:2379", "",
-         "Listen for clients on these URLs"),
+         "Listen for clients on these URLs. Without this flag and without "
+         "authentication, a new server that has a mount admits only root and "
+         "its own user"),
     USED(URLS, "listen-client-http-urls", "", "",
          "Serve plain HTTP requests (everything except gRPC) on these URLs, "
          "instead of on --listen-client-urls"),

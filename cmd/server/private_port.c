@@ -1,0 +1,29 @@
+#include "cmd/server/private_port.h"
+
+#include "lib/base/file.h"
+
+#define MARKER "private-port"
+
+static bool uses_default_port(const struct server_options *o)
+{
+    return !o->client_urls_given && o->listen_http_urls[0] == '\0';
+}
+
+bool private_port_is_due(const struct server_options *o)
+{
+    const bool has_data =
+        file_exists(o->data_dir, "wal") || file_exists(o->data_dir, "member");
+    return !has_data && uses_default_port(o);
+}
+
+enum status private_port_mark(const struct server_options *o,
+                              struct fault *reterr)
+{
+    return file_write(o->data_dir, MARKER, 0600, bytes_of(""), reterr);
+}
+
+bool private_port_applies(const struct server_options *o)
+{
+    return o->mounts_count > 0 && uses_default_port(o) &&
+           file_exists(o->data_dir, MARKER);
+}

@@ -1,0 +1,56 @@
+#!/usr/bin/env -S PYTHONPATH=tests python3
+# test: "real private_port" tier=ci seconds=60
+"""A new server with a mount and no authentication admits only root and its own user at the default client port."""
+
+import os
+import subprocess
+
+from harness import rig, tap
+from harness.member import Member
+from harness.tap import expect, expect_equal, test
+
+URL = "http://localhost:2379"
+
+
+def is_answered(user):
+    return subprocess.run(["curl", "-sf", URL + "/version"], user=user, capture_output=True).returncode == 0
+
+
+@test(needs=("curl",))
+def other_users_need_a_flag_or_authentication(base):
+    rig.need_root("acting as another user")
+    if is_answered(0):
+        raise tap.Skip("another server has the default port")
+    member = Member(base, mounts=("a",))
+
+    def restart_and_expect(is_open, why):
+        member.stop()
+        member.start()
+        expect_equal((is_answered(0), is_answered(65534)), (True, is_open), why)
+
+    def run(*words):
+        subprocess.run([rig.keelfs(), *words], check=True, capture_output=True)
+
+    try:
+        member.start()
+        expect_equal((is_answered(0), is_answered(65534)), (True, False), "a new server")
+        tap.wait_until(lambda: "--listen-client-urls " + URL in member.output(), 10, "the refusal in the log")
+        restart_and_expect(False, "after a restart")
+        member.arguments += ["--listen-client-urls", URL]
+        restart_and_expect(True, "with the flag")
+        del member.arguments[-2:]
+        restart_and_expect(False, "without the flag again")
+        run("user", "add", "root:secret")
+        run("user", "grant-role", "root", "root")
+        run("auth", "enable")
+        expect(is_answered(65534), "refused although authentication is on")
+        run("--user", "root:secret", "auth", "disable")
+        expect(not is_answered(65534), "admitted after authentication was disabled")
+        os.unlink(member.data + "/private-port")
+        restart_and_expect(True, "with the data of an earlier release")
+    finally:
+        member.stop()
+
+
+if __name__ == "__main__":
+    tap.main(__doc__, lambda options: rig.NoNode())
