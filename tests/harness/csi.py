@@ -42,7 +42,8 @@ class Kubelet:
     def start(self, *words, until=None):
         log = "%s/log-%d" % (self.base, len(self.processes))
         with open(log, "w") as f:
-            process = subprocess.Popen([rig.keelfs(), *words], stderr=f, stdout=f, preexec_fn=rig.die_with_parent)
+            process = subprocess.Popen([rig.keelfs(), *words], stderr=f, stdout=f, preexec_fn=rig.die_with_parent,
+                                       env=dict(os.environ, KEELFS_STATE_DIR=self.base + "/node"))
 
         def logs(text, count=1):
             what = "'%s' in the log of %s" % (text, words[0])

@@ -7,6 +7,7 @@ import concurrent.futures
 import contextlib
 import errno
 import fcntl
+import glob
 import os
 import signal
 import stat
@@ -282,6 +283,20 @@ def a_volume_is_read_and_removed_in_an_outage(base):
         expect(error_of(read, a + "/d/f"), "the read succeeded")
         n.unpublish("a")
         expect_equal(cache_of(n), None)
+
+
+@test(180, soak="waits for the save's retries")
+def a_failed_save_is_kept_on_the_node(base):
+    with node(base) as n:
+        path = n.mount("a", n.secret("shop/app", "--prefix", "/app/"), prefix="/app/") + "/f"
+        n.put("/app/f", "old")
+        fd = os.open(path, os.O_WRONLY | os.O_TRUNC)
+        n.member.run("user", "delete", "k8s.shop.app")
+        os.write(fd, b"new")
+        expect(error_of(os.close, fd), "the save succeeded")
+        n.driver.logs("kept the unsaved contents")
+        n.unpublish("a")
+        expect_equal([read(name) for name in glob.glob(base + "/node/mount/unsaved/*-file-*")], ["new"])
 
 
 @contextlib.contextmanager

@@ -83,6 +83,7 @@ spec:
         - {name: keeper, mountPath: /run/keelfs-keep}
         {{- if eq $role "driver" }}
         - {name: state, mountPath: /run/keelfs-csi}
+        - {name: failed-saves, mountPath: /var/lib/keelfs/mount}
         - {name: registry, mountPath: /run/registry}
         - {name: pods, mountPath: {{ $kubelet }}/pods, mountPropagation: Bidirectional}
         {{- end }}
@@ -90,6 +91,7 @@ spec:
       - {name: keeper, hostPath: {path: /run/keelfs-csi/{{ $driver.name }}/keeper, type: DirectoryOrCreate}}
       {{- if eq $role "driver" }}
       - {name: state, hostPath: {path: /run/keelfs-csi/{{ $driver.name }}/volumes, type: DirectoryOrCreate}}
+      - {name: failed-saves, hostPath: {path: /var/lib/keelfs-csi/{{ $driver.name }}, type: DirectoryOrCreate}}
       - {name: registry, hostPath: {path: {{ $kubelet }}/plugins_registry, type: Directory}}
       - {name: pods, hostPath: {path: {{ $kubelet }}/pods, type: Directory}}
       {{- end }}
