@@ -1,7 +1,7 @@
 /* .keelfs/at shows the tree's history, and .keelfs/log its changes.
  *
  * at/1200/...                  the tree at that revision, read-only
- * at/2026-01-31T12:00:00Z/...  at that time, or at the start of a date
+ * at/2026-01-31T12:00:00Z/...  at that time
  * at/@-10m/...                 that long ago (s, m, h, d)
  * log/PATH                     a JSON line for each new change of the key
  * log/DIRECTORY/%all           the same for all keys below the directory

@@ -78,13 +78,12 @@ static bool read_time(const char *text, int64_t now_ns, enum moment_zone zone,
     }
     const bool has_zone =
         has_clock && (scan(&text, " UTC", &rest) || scan(&text, "%z", &rest));
-    if (*text != '\0' || (has_clock && !has_zone && zone != MOMENT_LOCAL)) {
+    if (*text != '\0' || (!has_zone && zone != MOMENT_LOCAL)) {
         return false;
     }
     struct tm real = t;
     real.tm_isdst = -1;
-    int64_t seconds =
-        has_zone || zone != MOMENT_LOCAL ? timegm(&real) : mktime(&real);
+    int64_t seconds = has_zone ? timegm(&real) : mktime(&real);
     seconds += rest.tm_sec - rest.tm_gmtoff;
     seconds = seconds < 0 ? 0 : seconds > SECONDS_MAX ? SECONDS_MAX : seconds;
     *ret_ns = seconds * SECOND_NS + fraction_ns;

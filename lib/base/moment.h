@@ -15,8 +15,8 @@ struct moment {
 /* The meaning of a date or time that names no zone. */
 enum moment_zone {
     MOMENT_LOCAL, /* local time, as for date(1); may read the zone's file */
-    /* For a process that does not know its caller's zone: a date is in UTC, and
-     * a time of day must name its zone. */
+    /* For a process that does not know its caller's zone: a date needs a
+     * time of day that names its zone. Times are printed in UTC. */
     MOMENT_UTC
 };
 

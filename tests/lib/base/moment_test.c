@@ -79,7 +79,8 @@ TEST(moment, a_time_that_does_not_exist_is_refused)
 
 TEST(moment, a_mount_guesses_no_zone)
 {
-    EXPECT_INT(time_of("2026-01-31", MOMENT_UTC), 1769817600 * S);
+    EXPECT_INT(time_of("2026-01-31", MOMENT_UTC), -1);
+    EXPECT_INT(time_of("2026-01-31T00:00Z", MOMENT_UTC), 1769817600 * S);
     EXPECT_INT(time_of("2026-01-31T13:00:00+01:00", MOMENT_UTC),
                1769860800 * S);
     EXPECT_INT(time_of("2026-01-31T12:00:00", MOMENT_UTC), -1);
