@@ -586,6 +586,10 @@ enum status fs_recover(struct kv *kv, const struct fs_stored *from,
 
 /* --- requests that belong to the dead process --- */
 
+/* libfuse 3.18 accepts this request, which older headers of Linux lack. It has
+ * the body of FUSE_COPY_FILE_RANGE. */
+constexpr uint32_t OPCODE_COPY_FILE_RANGE_64 = 53;
+
 /* Whether the request has, at this offset, the number of a handle that no
  * longer exists. */
 static bool is_lost_at(const struct fs *fs, struct bytes body, size_t offset)
@@ -621,6 +625,7 @@ static bool has_lost_handle(const struct fs *fs, uint32_t opcode,
     case FUSE_SETATTR:
         return is_lost_at(fs, body, offsetof(struct fuse_setattr_in, fh));
     case FUSE_COPY_FILE_RANGE:
+    case OPCODE_COPY_FILE_RANGE_64:
         return is_lost_at(fs, body, 0) ||
                is_lost_at(fs, body,
                           offsetof(struct fuse_copy_file_range_in, fh_out));
