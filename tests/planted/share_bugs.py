@@ -77,6 +77,12 @@ SHARE_BUGS = [
      "l->lost = LOST_OLD_CLUSTER;", "l->lost = BUG ? l->lost : LOST_OLD_CLUSTER;"),
     ("share-old-cluster-and-a-package", "a package's change hides a restored cluster", RULES,
      "entry_equal(&p->base, &p->shared);", "(BUG || entry_equal(&p->base, &p->shared));"),
+    ("share-other-directory-published", "the directory below an unmounted disk is taken for an edit", RULES,
+     "lost == LOST_NOT && r->ledger->has_displaced", "!BUG && lost == LOST_NOT && r->ledger->has_displaced"),
+    ("share-other-directory-followed", "a directory with other files passes for a copy", "cmd/share/rules/identity.c",
+     "are_harmless = is_harmless(l, p);", "are_harmless = BUG || is_harmless(l, p);"),
+    ("share-identity-not-stored", "a boot hides that the directory is another", "cmd/share/rules/ledger_codec.c",
+     "p->identity.followed = read_varint(&r);", "p->identity.followed = read_varint(&r) * !BUG;"),
     ("share-empty-root-published", "the removal of a whole configuration is published", RULES,
      "(local == 0 && !may_be_empty)", "(!BUG && local == 0 && !may_be_empty)"),
 ]

@@ -7,6 +7,7 @@
 #include <sys/xattr.h>
 #include <unistd.h>
 
+#include "cmd/share/files/writers.h"
 #include "lib/base/file.h"
 #include "lib/base/safe_path.h"
 #include "lib/kv/accounts.h"
@@ -87,6 +88,7 @@ int side_look(struct place at, bool is_root, struct reading *ret)
     int fd = side_open(at.directory, at.name, O_PATH | O_NOFOLLOW, is_root);
     const int error = fd >= 0 && fstat(fd, s) == 0 ? 0 : errno;
     close_quietly(&fd);
+    ret->is_mount_point = error == EXDEV;
     const bool is_ordinary =
         S_ISDIR(s->st_mode) || S_ISLNK(s->st_mode) ||
         (S_ISREG(s->st_mode) && (size_t)s->st_size <= SIDE_SIZE_MAX);
@@ -97,17 +99,6 @@ int side_look(struct place at, bool is_root, struct reading *ret)
         ret->obstacle = OBSTACLE_SET_ID;
     }
     return side_is_missing(error) ? 0 : error;
-}
-
-/* The kernel refuses a read lease exactly while the file has a writer. The
- * caller ignores SIGIO. */
-static bool has_writer(int fd)
-{
-    if (fcntl(fd, F_SETLEASE, F_RDLCK) != 0) {
-        return errno == EAGAIN;
-    }
-    (void)fcntl(fd, F_SETLEASE, F_UNLCK);
-    return false;
 }
 
 static bool is_immutable(int fd)
@@ -151,11 +142,11 @@ static int read_file(const struct side *s, struct reading *r)
 {
     scoped_buf contents = {0};
     struct stat after;
-    r->is_open = !s->is_source && has_writer(r->fd);
+    r->is_open = !s->is_source && file_has_writer(r->fd, &r->stat);
     const int error = file_read_rest(r->fd, &contents, SIDE_SIZE_MAX);
     if (!s->is_source && fstat(r->fd, &after) == 0) {
         r->is_open |=
-            has_writer(r->fd) ||
+            file_has_writer(r->fd, &after) ||
             memcmp(&after.st_ctim, &r->stat.st_ctim, sizeof after.st_ctim) != 0;
     }
     return error != 0 ? error

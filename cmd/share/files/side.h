@@ -35,6 +35,7 @@ bool side_is_missing(int error);
 
 struct reading {
     struct entry entry;
+    bool is_mount_point; /* below a root */
     struct stat stat;
     bool is_foreign;   /* a mount point, a special file, or too large */
     bool is_open;      /* for writing; only known for a local file */

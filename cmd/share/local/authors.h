@@ -16,11 +16,12 @@ struct author {
     bool is_daemon;
 };
 
-/* Starts a thread, which runs until the process ends. */
-void authors_start(void);
-/* Adds the entries of an open directory. It does nothing without that thread.
- */
-void authors_watch(int directory);
+/* Starts a thread, which runs until the process ends. Returns false if it will
+ * learn no author, as in an unprivileged container. */
+bool authors_start(void);
+/* Adds the entries of an open directory. Returns false without that thread, or
+ * if the kernel refuses, as before Linux 6.8 in a btrfs subvolume. */
+bool authors_watch(int directory);
 /* Returns who has last changed a file of that name, in any directory. */
 struct author authors_find(const char *name);
 /* The processes of these units count as the daemon. Each is a name or a

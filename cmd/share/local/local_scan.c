@@ -4,10 +4,13 @@
 #include <fcntl.h>
 #include <stdio.h>
 #include <sys/inotify.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "cmd/common/job.h"
+#include "cmd/ctl/message.h"
 #include "cmd/share/local/authors.h"
+#include "cmd/share/local/root_watch.h"
 #include "cmd/share/rules/ignore.h"
 #include "cmd/share/rules/obstacles.h"
 #include "lib/base/clock.h"
@@ -23,6 +26,8 @@
 #define REPEAT_NS      (60 * SECOND_NS)
 #define CLOCK_TRUST_NS (60 * SECOND_NS) /* an older ctime may be wrong */
 #define ATTEMPTS_MAX   5
+#define BLOCK_MIN      1024 /* divides every filesystem's block */
+#define FULL_BYTES     (4 << 20)
 #define EVENTS                                                                 \
     (IN_CLOSE_WRITE | IN_CREATE | IN_DELETE | IN_MODIFY | IN_MOVE |            \
      IN_ATTRIB | IN_MOVE_SELF)
@@ -56,6 +61,31 @@ void local_scan_watch_name(struct local_scan *s, const char *directory,
     (void)close(fd);
 }
 
+void local_scan_move_root(struct local_scan *s, size_t root, const char *path)
+{
+    const char **local = &s->side.ledger->roots[root].local;
+    for (size_t i = 0; i < s->outer_count; i++) {
+        if (s->outer[i].name == safe_path_last(*local)) {
+            s->outer[i].name = safe_path_last(path);
+        }
+    }
+    *local = path;
+}
+
+static void schedule(struct local_scan *s, int64_t now_ns)
+{
+    s->first_event_ns = s->due_ns == 0 ? now_ns : s->first_event_ns;
+    const int64_t last_ns = s->first_event_ns + POSTPONE_NS;
+    s->due_ns = now_ns + QUIET_NS < last_ns ? now_ns + QUIET_NS : last_ns;
+}
+
+void local_scan_take_mounts(struct local_scan *s)
+{
+    if (mount_watch_has_news(&s->mounts, s->side.ledger)) {
+        schedule(s, job_now_ns());
+    }
+}
+
 static bool matters(const struct local_scan *s, const struct inotify_event *e)
 {
     scoped_buf key = {0};
@@ -86,10 +116,7 @@ void local_scan_take_events(struct local_scan *s)
     for (ssize_t at = 0; at < size;) {
         const struct inotify_event *e = (const void *)(events.bytes + at);
         if (matters(s, e)) {
-            s->first_event_ns = s->due_ns == 0 ? now_ns : s->first_event_ns;
-            const int64_t last_ns = s->first_event_ns + POSTPONE_NS;
-            s->due_ns =
-                now_ns + QUIET_NS < last_ns ? now_ns + QUIET_NS : last_ns;
+            schedule(s, now_ns);
         }
         at += (ssize_t)(sizeof *e + e->len);
     }
@@ -151,11 +178,75 @@ static enum file_hold hold_of(const struct local_scan *s,
     return own > common ? own : common;
 }
 
+/* --- a full disk --- */
+
+/* Some filesystems refuse a write before their last block is used. */
+static bool is_disk_full(const char *path)
+{
+    struct statvfs disk;
+    return statvfs(path, &disk) == 0 && disk.f_bavail < disk.f_blocks / 8 &&
+           disk.f_bavail * disk.f_frsize < FULL_BYTES;
+}
+
+/* This precedes the walk, which fails if its copies go to the same disk. */
+static void note_full_disks(struct local_scan *s)
+{
+    for (size_t i = 0; i < s->side.ledger->roots_count; i++) {
+        if (is_disk_full(side_root(&s->side, i))) {
+            s->full_ns[i] = clock_ns(CLOCK_REALTIME);
+        }
+    }
+}
+
+/* A program that gets ENOSPC leaves whole blocks, or none. Such a version stays
+ * suspect after space is freed, until the file is written or touched again. */
+static void note_cut(const struct local_scan *s, struct share_path *p,
+                     const struct entry *now, int64_t changed_ns)
+{
+    const bool is_suspect =
+        changed_ns != p->changed_ns && now->kind == ENTRY_FILE &&
+        now->size % BLOCK_MIN == 0 && !entry_equal(now, &p->base) &&
+        changed_ns <= s->full_ns[key_root(p->key)];
+    const bool is_known = changed_ns == p->cut_ns;
+    p->cut_ns = is_suspect || is_known ? changed_ns : 0;
+}
+
 /* --- scanning --- */
+
+void local_scan_note_blindness(struct local_scan *s, const char *cause)
+{
+    if (!s->is_blind) {
+        ctl_warn("%s, so the share cannot see who writes a file there; it "
+                 "holds each such change until 'keelfs share' gets --publish "
+                 "or --reset",
+                 cause);
+    }
+    s->is_blind = true;
+}
 
 static int64_t changed_ns_of(const struct stat *file)
 {
     return file->st_ctim.tv_sec * SECOND_NS + file->st_ctim.tv_nsec;
+}
+
+/* A change without an event is in a directory that fanotify cannot watch, or
+ * was made through a hard link. But a new directory has had no watch yet, so
+ * whoever has made it counts as the writer of its files. */
+static unsigned writers_of(const struct local_scan *s, struct share_path *p,
+                           const struct entry *now)
+{
+    if (s->period == 0) {
+        return WRITER_UNSEEN;
+    }
+    const unsigned writers = authors_since(name_of(s, p), s->period);
+    if (writers != 0 || entry_equal(now, &p->own.scanned)) {
+        return writers;
+    }
+    const struct share_path *parent = ledger_parent(s->side.ledger, p);
+    const bool is_in_new_directory =
+        parent != NULL && parent->own.last.on_disk.kind != ENTRY_DIRECTORY &&
+        parent->own.writers != 0;
+    return is_in_new_directory ? parent->own.writers : WRITER_UNSEEN;
 }
 
 static void update(struct local_scan *s, struct share_path *p,
@@ -167,9 +258,7 @@ static void update(struct local_scan *s, struct share_path *p,
                               entry_equal(now, &p->base) ||
                               entry_equal(now, &p->tried);
     if (s->tracks_writers) {
-        p->own.writers |= s->period != 0
-                              ? authors_since(name_of(s, p), s->period)
-                              : WRITER_UNSEEN;
+        p->own.writers |= writers_of(s, p, now);
     }
     const bool has_own_writes =
         p->own.writers == WRITER_DAEMON || pair_differs(&p->own.known);
@@ -184,12 +273,14 @@ static void update(struct local_scan *s, struct share_path *p,
     }
     const bool is_settled =
         !r->is_open && clock_ns(CLOCK_REALTIME) - changed_ns >= RACY_NS;
+    note_cut(s, p, now, changed_ns);
     /* A rewrite with the same contents can be lost too. */
     p->needs_sync |=
         changed_ns != p->changed_ns || !entry_equal(now, &p->own.scanned);
     p->local = p->own.scanned = *now;
     p->changed_ns = changed_ns;
     p->is_foreign = r->is_foreign;
+    p->identity.found = r->is_mount_point ? IDENTITY_MOUNT : IDENTITY_NONE;
     p->is_open = r->is_open;
     p->is_immutable = r->is_immutable;
     p->local_obstacle = r->obstacle;
@@ -211,9 +302,18 @@ static bool is_current(const struct share_path *p, const struct stat *file)
 
 struct walk {
     struct local_scan *scan;
+    uint64_t identities[SHARE_ROOTS_MAX];
     struct buf key; /* after a failure, of the path that has caused it */
     bool cannot_watch;
 };
+
+static void watch_authors(const struct walk *w, int directory)
+{
+    struct local_scan *s = w->scan;
+    if (!authors_watch(directory) && s->tracks_writers) {
+        local_scan_note_blindness(s, "fanotify cannot watch a directory");
+    }
+}
 
 /* The next functions return 0 or an errno. */
 static int visit(struct walk *w, struct place at, int depth);
@@ -223,7 +323,7 @@ static int visit_entries(struct walk *w, int fd, int depth)
 {
     scoped_dir dir = dir_of(fd);
     const size_t size = w->key.size;
-    authors_watch(fd);
+    watch_authors(w, fd);
     dir_each (name, &dir) {
         buf_printf(&w->key, "/%s", name);
         const bool is_own =
@@ -255,7 +355,7 @@ static int visit(struct walk *w, struct place at, int depth)
     for (int i = 0; i < ATTEMPTS_MAX && error == EAGAIN; i++) {
         reading_close(&r);
         error = side_look(at, depth == 0, &r);
-        if (error == 0 && is_current(p, &r.stat)) {
+        if (error == 0 && depth > 0 && is_current(p, &r.stat)) {
             p->scanned.scan = s->scans;
             return 0;
         }
@@ -266,6 +366,11 @@ static int visit(struct walk *w, struct place at, int depth)
         return error;
     }
     update(s, p, &r);
+    if (depth == 0) {
+        const size_t root = key_root(p->key);
+        w->identities[root] =
+            root_identity(side_root(&s->side, root), at, r.fd);
+    }
     const bool is_directory = r.entry.kind == ENTRY_DIRECTORY;
     if (r.fd >= 0 && (is_directory || r.stat.st_nlink > 1) &&
         watch(s, r.fd) < 0) {
@@ -284,12 +389,14 @@ static int visit_root(struct walk *w, size_t root)
     buf_append_byte(&w->key, (uint8_t)('A' + root));
     scoped_place at = side_place(&s->side, buf_text(&w->key));
     if (at.directory < 0) {
-        return side_is_missing(errno) ? 0 : errno;
+        const int error = errno;
+        w->identities[root] = root_identity(side_root(&s->side, root), at, -1);
+        return side_is_missing(error) ? 0 : error;
     }
     add_outer(s, at.directory, at.name);
     const int error = visit(w, at, 0);
     if (ledger_root(s->side.ledger, root)->local.kind == ENTRY_FILE) {
-        authors_watch(at.directory);
+        watch_authors(w, at.directory);
     }
     return error;
 }
@@ -303,6 +410,7 @@ enum status local_scan(struct local_scan *s, struct fault *reterr)
     const uint64_t period = authors_begin_period();
     s->scans++;
     s->due_ns = 0;
+    note_full_disks(s);
     for (size_t i = 0; i < l->roots_count && error == 0; i++) {
         error = visit_root(&w, i);
     }
@@ -323,6 +431,9 @@ enum status local_scan(struct local_scan *s, struct fault *reterr)
             update(s, p, &(struct reading){0});
         }
         p->hold = hold_of(s, p);
+    }
+    for (size_t i = 0; i < l->roots_count; i++) {
+        ledger_root(l, i)->identity.found = w.identities[i];
     }
     s->period = period;
     return ST_OK;

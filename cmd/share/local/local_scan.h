@@ -4,15 +4,18 @@
 #define CMD_SHARE_LOCAL_LOCAL_SCAN_H
 
 #include "cmd/share/files/side.h"
+#include "cmd/share/local/root_watch.h"
 #include "lib/base/fault.h"
 
 /* With only `side` set and `events` -1, it scans without watching. */
 struct local_scan {
     struct side side;
     int events;                /* the inotify descriptor */
+    struct mount_watch mounts; /* the caller starts it */
     struct last_reload reload; /* the caller keeps it current */
     bool has_trial;
     bool tracks_writers; /* for own_writes.h */
+    bool is_blind;       /* the log says that it cannot see some writers */
 
     /* The watches of directories in which only some names matter. */
     struct outer_watch {
@@ -24,6 +27,8 @@ struct local_scan {
      * due; 0 if none is. */
     int64_t first_event_ns, due_ns;
     struct reload_loop loop; /* of all suspect files */
+    /* When each root's disk was last seen to be full, by the wall clock. */
+    int64_t full_ns[SHARE_ROOTS_MAX];
     uint64_t scans;
     uint64_t
         period; /* of authors.h, in which the last whole scan began, or 0 */
@@ -31,6 +36,8 @@ struct local_scan {
 
 /* It reads only the files whose times have changed. */
 enum status local_scan(struct local_scan *s, struct fault *reterr) MUST_USE;
+/* Logs the first cause for which it cannot see who writes. */
+void local_scan_note_blindness(struct local_scan *s, const char *cause);
 /* Makes the next scan read every file. */
 void local_scan_distrust(struct local_scan *s);
 
@@ -40,5 +47,9 @@ void local_scan_watch_name(struct local_scan *s, const char *directory,
                            const char *name);
 /* Takes the events that have arrived, and sets `due_ns`. */
 void local_scan_take_events(struct local_scan *s);
+/* Likewise after a change of the mount table. */
+void local_scan_take_mounts(struct local_scan *s);
+/* Gives the root another local path, which the caller keeps. */
+void local_scan_move_root(struct local_scan *s, size_t root, const char *path);
 
 #endif

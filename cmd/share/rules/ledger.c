@@ -118,6 +118,9 @@ void ledger_agree(struct ledger *l, struct share_path *p, const struct entry *e)
 void ledger_note_newest(struct ledger *l)
 {
     int64_t newest_ns = 0;
+    if (l->has_displaced) {
+        return;
+    }
     ledger_each(p, l)
     {
         if (p->local.kind != ENTRY_NONE && p->changed_ns > newest_ns) {
@@ -136,6 +139,7 @@ void ledger_prune(struct ledger *l)
             p->base.kind | p->loaded.kind | p->shared.kind | p->local.kind;
         if (kinds == ENTRY_NONE && !p->is_foreign &&
             p->shared_obstacle == OBSTACLE_NONE &&
+            p->identity.followed == IDENTITY_NONE &&
             !pair_differs(&p->own.known)) {
             omap_remove(&l->paths, &p->node);
             free(p);

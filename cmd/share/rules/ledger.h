@@ -81,7 +81,7 @@ static inline bool pair_differs(const struct version_pair *pair)
 enum writer {
     WRITER_DAEMON = 1,
     WRITER_OTHER = 2,
-    WRITER_UNSEEN = 4 /* the share was not watching */
+    WRITER_UNSEEN = 4 /* the share was not watching, or could not see who */
 };
 
 /* See own_writes.h. */
@@ -101,6 +101,19 @@ struct own_writes {
     uint64_t stripped_of, planned_of; /* hashes of the merged versions */
 };
 
+/* See identity.h. */
+enum {
+    IDENTITY_NONE,    /* an ordinary path, or a root that has none yet */
+    IDENTITY_MOUNT,   /* a mount point below a root */
+    IDENTITY_UNKNOWN, /* a root that no scan can find */
+    IDENTITY_HASHES   /* from here on, those of roots */
+};
+
+struct identity {
+    uint64_t followed; /* it is stored */
+    uint64_t found;    /* by the last scan */
+};
+
 struct share_path {
     struct omap_node node;
 
@@ -118,6 +131,11 @@ struct share_path {
     bool keeps_copy;       /* the next replacement saves what it replaces */
 
     struct own_writes own;
+    struct identity identity;
+    bool is_displaced;
+    /* The ctime of a version that a full disk may have cut short, or 0. It is
+     * stored. */
+    int64_t cut_ns;
 
     /* What the last reading of each side has found. Of these, only a shared
      * OBSTACLE_SET_ID is stored. */
@@ -148,6 +166,11 @@ static inline const struct entry *path_on_disk(const struct share_path *p)
     return pair_differs(&p->own.last) ? &p->own.last.on_disk : &p->local;
 }
 
+static inline bool path_may_be_cut_short(const struct share_path *p)
+{
+    return p->cut_ns != 0 && !entry_equal(&p->local, &p->base);
+}
+
 /* What a command has asked for. */
 enum share_request { REQUEST_NONE, REQUEST_RESET, REQUEST_PUBLISH };
 
@@ -156,8 +179,9 @@ enum lost_cause {
     LOST_OLD_FILES,
     LOST_OLD_LEDGER,
     LOST_OLD_CLUSTER,
-    /* These two end by themselves, and are not stored. */
+    /* These end by themselves, and are not stored. */
     LOST_LOCAL_ROOT,
+    LOST_DISPLACED,
     LOST_SHARED_ROOT
 };
 
@@ -187,6 +211,7 @@ struct ledger {
     int64_t revision;  /* 0 if every shared version must be read again */
     uint64_t accounts; /* names the accounts by which owners were mapped */
     enum lost_cause lost;
+    bool has_displaced; /* see identity.h */
     bool has_had_service;
     bool needs_reload;  /* nobody knows which files the service has */
     bool needs_restart; /* it runs on files from before the join */

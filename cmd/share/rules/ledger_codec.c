@@ -3,6 +3,10 @@
 #include "lib/base/must.h"
 
 #define FORMAT 1
+/* The key of one record begins with this, and goes on with further fields. A
+ * release that lacks them drops that record, as it does those of a root that is
+ * no longer shared. */
+#define EXTENSION '+'
 
 enum {
     HAS_LOADED = 1, /* it differs from the base */
@@ -13,6 +17,7 @@ enum {
     IS_UNCLEAR = 32,
     IS_SET_ID = 128 /* the shared file */
 };
+enum { HAS_DISPLACED = 1 };
 enum { HAS_HAD_SERVICE = 1, NEEDS_RELOAD = 2, NEEDS_RESTART = 4 };
 
 void ledger_seal(struct buf *data)
@@ -85,6 +90,23 @@ static void write_path(struct buf *to, const struct share_path *p)
     }
 }
 
+static void write_extension(struct buf *to, const struct ledger *l)
+{
+    scoped_buf fields = {0};
+    write_u8(&fields, EXTENSION);
+    write_u8(&fields, HAS_DISPLACED * l->has_displaced);
+    write_u8(&fields, (uint8_t)l->lost);
+    ledger_each(p, l)
+    {
+        if (p->identity.followed != IDENTITY_NONE || p->cut_ns != 0) {
+            write_sized(&fields, p->node.key);
+            write_varint(&fields, p->identity.followed);
+            write_svarint(&fields, p->cut_ns);
+        }
+    }
+    write_path(to, &(struct share_path){.node.key = buf_bytes(&fields)});
+}
+
 void ledger_encode(const struct ledger *l, struct buf *to)
 {
     must(to->size == 0);
@@ -101,7 +123,8 @@ void ledger_encode(const struct ledger *l, struct buf *to)
     write_u64(to, l->verdict_serial);
     write_svarint(to, l->revision);
     write_u64(to, l->accounts);
-    write_u8(to, (uint8_t)l->lost);
+    /* A release that reads no extension must not publish displaced files. */
+    write_u8(to, (uint8_t)(l->has_displaced ? LOST_OLD_FILES : l->lost));
     write_u8(to, HAS_HAD_SERVICE * l->has_had_service |
                      NEEDS_RELOAD * l->needs_reload |
                      NEEDS_RESTART * l->needs_restart);
@@ -117,6 +140,7 @@ void ledger_encode(const struct ledger *l, struct buf *to)
             write_path(to, p);
         }
     }
+    write_extension(to, l);
     ledger_seal(to);
 }
 
@@ -174,7 +198,8 @@ static void read_path(struct reader *r, struct share_path *p)
 }
 
 /* Sets letters[i] to the present letter of the stored root i, or leaves it 0 if
- * that root is no longer shared. Returns the number of stored roots. */
+ * that root is no longer shared. Returns the number of stored roots. A root is
+ * known by its source, because a changed link gives it another local path. */
 static size_t read_roots(struct reader *r, struct arena *arena,
                          struct ledger *l, char letters[SHARE_ROOTS_MAX])
 {
@@ -188,9 +213,12 @@ static size_t read_roots(struct reader *r, struct arena *arena,
             l->roots[l->roots_count++] = root;
         }
         for (size_t k = 0; k < l->roots_count; k++) {
-            if (strcmp(l->roots[k].local, root.local) == 0 &&
-                strcmp(l->roots[k].source, root.source) == 0) {
-                letters[i] = (char)('A' + k);
+            if (strcmp(l->roots[k].source, root.source) != 0) {
+                continue;
+            }
+            letters[i] = (char)('A' + k);
+            if (strcmp(l->roots[k].local, root.local) != 0) {
+                ledger_root(l, k)->identity.followed = IDENTITY_UNKNOWN;
             }
         }
     }
@@ -215,17 +243,45 @@ static void read_fields(struct reader *r, struct ledger *l)
     l->known_bad = read_u64(r);
 }
 
+/* Returns the record of a stored key, or `dropped` if it has no root. */
+static struct share_path *find_path(struct ledger *l, struct bytes stored,
+                                    const char letters[SHARE_ROOTS_MAX],
+                                    struct share_path *dropped)
+{
+    scoped_buf text = {0};
+    buf_append(&text, stored);
+    const size_t root = key_root(buf_text(&text));
+    text.data[0] = root < SHARE_ROOTS_MAX ? (uint8_t)letters[root] : 0;
+    const char *key = buf_text(&text);
+    return key_is_valid(l, key) ? ledger_get(l, key) : dropped;
+}
+
+static void read_extension(struct bytes fields,
+                           const char letters[SHARE_ROOTS_MAX],
+                           struct ledger *l)
+{
+    struct reader r = reader_of(fields);
+    if (read_u8(&r) != EXTENSION) {
+        return;
+    }
+    l->has_displaced = (read_u8(&r) & HAS_DISPLACED) != 0;
+    l->lost = read_u8(&r) % LOST_LOCAL_ROOT;
+    while (reader_ok(&r) && r.left.size > 0) {
+        struct share_path dropped = {0};
+        struct share_path *p = find_path(l, read_sized(&r), letters, &dropped);
+        p->identity.followed = read_varint(&r);
+        p->cut_ns = read_svarint(&r);
+    }
+}
+
 static void read_paths(struct reader *r, const char letters[SHARE_ROOTS_MAX],
                        struct ledger *l)
 {
     while (reader_ok(r) && r->left.size > 0) {
-        scoped_buf text = {0};
         struct share_path dropped = {0};
-        buf_append(&text, read_sized(r));
-        const size_t root = key_root(buf_text(&text));
-        text.data[0] = root < SHARE_ROOTS_MAX ? (uint8_t)letters[root] : 0;
-        const char *key = buf_text(&text);
-        read_path(r, key_is_valid(l, key) ? ledger_get(l, key) : &dropped);
+        const struct bytes key = read_sized(r);
+        read_extension(key, letters, l);
+        read_path(r, find_path(l, key, letters, &dropped));
     }
 }
 

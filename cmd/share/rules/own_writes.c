@@ -63,11 +63,12 @@ static bool is_earlier_version(const struct share_path *p)
                                    : entry_equal(&o->scanned, &p->base);
 }
 
-/* Whether the share has seen this version before its start. */
+/* Whether the share has seen this version before, or has installed it. */
 static bool is_on_record(const struct share_path *p)
 {
     return entry_equal(&p->local, &p->shared) ||
            entry_equal(&p->local, &p->loaded) ||
+           entry_equal(&p->local, &p->tried) ||
            (p->package != PACKAGE_NONE &&
             entry_equal(&p->local, &p->packaged)) ||
            versions_have(&p->seen, entry_fingerprint(p->key, &p->local));
@@ -107,7 +108,12 @@ void own_writes_hide(struct ledger *l, const struct facts *f)
 {
     ledger_each(p, l)
     {
-        hide(p, f);
+        if (p->is_displaced) { /* it says nothing about the daemon's changes */
+            strip(&p->own, f);
+            p->local = p->own.last.plain;
+        } else {
+            hide(p, f);
+        }
     }
 }
 

@@ -42,6 +42,9 @@ void paths_observe(struct ledger *l)
         const bool is_own = p->is_foreign || ignore_matches(l, p->key) ||
                             (parent != NULL && parent->state == PATH_OWN);
         p->state = is_own ? PATH_OWN : PATH_EQUAL;
+        if (p->is_displaced) {
+            continue;
+        }
         if (is_own) {
             ledger_agree(l, p, ENTRY_MISSING);
             p->own = (struct own_writes){0};
@@ -251,7 +254,7 @@ static enum path_state state_of(struct ledger *l, struct share_path *p,
     if (!is_local && !is_shared) {
         return PATH_EQUAL;
     }
-    if (is_being_written(p)) {
+    if (is_being_written(p) || path_may_be_cut_short(p)) {
         return PATH_BUSY;
     }
     if (is_local && (p->own.is_unclear || p->own.is_entangled)) {

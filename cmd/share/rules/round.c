@@ -70,7 +70,8 @@ static bool recover_bases(struct share_world *w)
     rules_note_scan(&w->ledger, &w->memory);
     ledger_each(p, &w->ledger)
     {
-        if (p->state != PATH_OWN && entry_equal(&p->local, &p->shared)) {
+        if (p->state != PATH_OWN && !p->is_displaced &&
+            entry_equal(&p->local, &p->shared)) {
             ledger_agree(&w->ledger, p, &p->local);
         }
     }
@@ -316,6 +317,9 @@ static void adopt_installed(struct round *r)
     for (size_t i = 0; i < r->installed.count; i++) {
         const struct step *s = &r->installed.all[i];
         struct share_path *p = ledger_get(r->ledger, s->key);
+        if (p->is_displaced) {
+            continue; /* the step may have gone to the wrong directory */
+        }
         if (s->result == STEP_DONE) {
             const bool is_whole = s->to.kind == wanted_version(p)->kind;
             /* A merge will replace the shared file in its turn. */

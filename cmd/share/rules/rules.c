@@ -2,6 +2,7 @@
 
 #include <fnmatch.h>
 
+#include "cmd/share/rules/identity.h"
 #include "cmd/share/rules/obstacles.h"
 #include "cmd/share/rules/own_writes.h"
 #include "cmd/share/rules/path_rules.h"
@@ -122,6 +123,9 @@ void rules_note_scan(struct ledger *l, struct memory *m)
 {
     const int64_t recorded_ns = l->newest_ns;
     paths_observe(l);
+    if (l->has_displaced) {
+        return;
+    }
     ledger_note_newest(l);
     if (!m->has_scanned && l->newest_ns < recorded_ns && has_local_changes(l)) {
         l->lost = LOST_OLD_FILES;
@@ -146,7 +150,7 @@ static void notice_old_side(struct ledger *l, struct memory *m,
         l->cluster = f->cluster;
         l->verdict_serial = f->verdict.serial;
     }
-    if (are_sides_equal(l)) {
+    if (!l->has_displaced && are_sides_equal(l)) {
         l->lost = LOST_NOT;
     }
     l->serial = f->serial > l->serial ? f->serial : l->serial;
@@ -197,6 +201,9 @@ static enum lost_cause find_loss(struct reconciler *r)
     }
     if (lost == LOST_SHARED_ROOT) {
         keep_copies(r->ledger);
+    }
+    if (lost == LOST_NOT && r->ledger->has_displaced) {
+        lost = LOST_DISPLACED;
     }
     return lost != LOST_NOT ? lost : r->ledger->lost;
 }
@@ -295,10 +302,10 @@ static bool has_all_roots(struct ledger *l, bool is_local)
     return has;
 }
 
-static void let_local_side_win(struct reconciler *r)
+static void let_local_side_win(struct reconciler *r, bool was_displaced)
 {
     struct ledger *l = r->ledger;
-    const bool is_lost = find_loss(r) != LOST_NOT;
+    const bool is_lost = was_displaced || find_loss(r) != LOST_NOT;
     const bool refuses_incoming = r->decision.judged == FILES_BAD ||
                                   outcome_is_bad(l->shared_failure.outcome);
     paths_classify(l, r->facts);
@@ -324,8 +331,13 @@ static void take_request(struct reconciler *r)
         !has_all_roots(l, request == REQUEST_PUBLISH)) {
         return;
     }
+    const bool was_displaced = l->has_displaced;
+    if (was_displaced) {
+        identities_adopt_all(l);
+        rules_note_scan(l, r->memory);
+    }
     if (request == REQUEST_PUBLISH) {
-        let_local_side_win(r);
+        let_local_side_win(r, was_displaced);
     } else {
         ledger_each(p, l)
         {

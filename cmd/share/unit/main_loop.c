@@ -462,12 +462,19 @@ static void watch_local_files(struct runner *r)
                  "cannot watch %s: %s; see fs.inotify.max_user_instances",
                  r->settings.roots[0].local, strerror(errno));
     }
+    if (!mount_watch_start(&r->local.mounts)) {
+        ctl_fail(CTL_ERROR, "cannot watch the mount table: %s",
+                 strerror(errno));
+    }
     local_scan_watch_name(&r->local, r->run_dir, SHARE_REQUEST);
     local_scan_watch_name(&r->local, r->run_dir, SHARE_PACKAGED);
     local_scan_watch_name(&r->local, "/etc", "passwd");
     local_scan_watch_name(&r->local, "/etc", "group");
-    authors_start();
     r->local.tracks_writers = r->settings.keeps_own_writes;
+    if (!authors_start() && r->local.tracks_writers) {
+        local_scan_note_blindness(
+            &r->local, "fanotify names no processes on this machine");
+    }
     runner_name_daemons(r);
 }
 

@@ -17,6 +17,7 @@
 #include "cmd/share/local/journal.h"
 #include "cmd/share/local/local_sync.h"
 #include "cmd/share/local/roots.h"
+#include "cmd/share/rules/identity.h"
 #include "cmd/share/rules/own_writes.h"
 #include "cmd/share/service/check.h"
 #include "cmd/share/state.h"
@@ -159,7 +160,8 @@ bool runner_wait(struct runner *r, int64_t until_ns, bool wants_source)
 {
     struct pollfd events[] = {
         {.fd = r->local.events, .events = POLLIN},
-        {.fd = wants_source ? r->source_events : -1, .events = POLLIN}};
+        {.fd = wants_source ? r->source_events : -1, .events = POLLIN},
+        {.fd = r->local.mounts.fd, .events = POLLPRI}};
     for (bool is_first = true;; is_first = false) {
         beat(r);
         const int64_t now_ns = job_now_ns(), due_ns = r->local.due_ns;
@@ -175,6 +177,9 @@ bool runner_wait(struct runner *r, int64_t until_ns, bool wants_source)
         (void)poll(events, count_of(events), ms > INT_MAX ? -1 : (int)ms);
         if (events[0].revents != 0) {
             local_scan_take_events(&r->local);
+        }
+        if (events[2].revents != 0) {
+            local_scan_take_mounts(&r->local);
         }
         /* A local save in several steps is not to be seen half done. */
         if (events[1].revents != 0 && r->local.due_ns == 0) {
@@ -219,16 +224,49 @@ static void keep_local_access(struct ledger *l)
     }
 }
 
+/* The service reads whatever the links in a root's name lead to now. */
+static enum status follow_links(struct runner *r, struct fault *reterr)
+{
+    scoped_arena arena = {0};
+    const struct ledger *l = &r->world.ledger;
+    for (size_t i = 0; i < l->roots_count; i++) {
+        const char *name = r->settings.roots[i].local;
+        struct ledger checked = {0};
+        char path[PATH_MAX];
+        if (r->local.events >= 0) {
+            root_watch_links(r->local.events, name);
+        }
+        if (roots_resolve_local(name, path, reterr) == ST_OK &&
+            strcmp(path, l->roots[i].local) == 0) {
+            continue;
+        }
+        const enum status st =
+            roots_find_local(&r->settings, &arena, &checked, reterr);
+        if (st != ST_OK) {
+            return st;
+        }
+        local_scan_move_root(
+            &r->local, i,
+            arena_text(&r->arena, bytes_of(checked.roots[i].local)));
+    }
+    return ST_OK;
+}
+
 static bool read_local(struct share_world *w)
 {
     struct runner *r = runner_of(w);
     struct fault why;
-    const enum status st = local_scan(&r->local, &why);
+    enum status st = follow_links(r, &why);
+    st = st == ST_OK ? local_scan(&r->local, &why) : st;
     if (st == ST_OK) {
+        identities_compare(&w->ledger);
         own_writes_hide(&w->ledger, &w->facts);
     }
     if (r->source.side.is_plain) {
         keep_local_access(&w->ledger);
+    }
+    if (st == ST_OK) {
+        identities_adopt_harmless(&w->ledger);
     }
     w->facts.now_ns = job_now_ns();
     return succeeds(r, st, &why);
@@ -490,8 +528,10 @@ void runner_init(struct runner *r, const struct share_settings *settings)
     (void)share_run_dir(share_machine_root(), settings->name, r->run_dir);
     const struct side side = {.ledger = &r->world.ledger,
                               .blobs = &r->records.blobs};
-    r->local = (struct local_scan){
-        .side = side, .events = -1, .has_trial = settings->has_trial};
+    r->local = (struct local_scan){.side = side,
+                                   .events = -1,
+                                   .mounts.fd = -1,
+                                   .has_trial = settings->has_trial};
     r->source =
         (struct source){.side = side, .on_path = beat_meanwhile, .arg = r};
     r->source.side.is_source = true;

@@ -123,6 +123,33 @@ static const char *choice(struct phrases *p)
 
 /* --- losing track --- */
 
+static bool is_displaced(const struct share_path *p)
+{
+    return p->is_displaced;
+}
+
+static const char *describe_displaced(struct phrases *p)
+{
+    const struct runner *r = p->runner;
+    const struct share_path *first = NULL;
+    scoped_buf path = {0};
+    if (name_paths(p, is_displaced, &first) == NULL) {
+        return "one of its directories was replaced"; /* since the decision */
+    }
+    if (key_rest(first->key)[0] == '\0') {
+        return say(p,
+                   "%s is not the one that it has followed: it was unmounted, "
+                   "covered or swapped, or a link to it has changed",
+                   r->settings.roots[key_root(first->key)].local);
+    }
+    ledger_put_path(&r->world.ledger, first->key, false, &path);
+    return say(p,
+               first->identity.found == IDENTITY_MOUNT
+                   ? "a mount on %s covers shared files"
+                   : "the disk at %s is not mounted",
+               buf_text(&path));
+}
+
 static void add_loss(struct phrases *p, const struct decision *d)
 {
     static const char *const causes[] = {
@@ -142,6 +169,9 @@ static void add_loss(struct phrases *p, const struct decision *d)
                 "on one machine: keelfs undo %s; or give all machines "
                 "this one's files: %s --publish",
                 word(p, p->runner->source.roots[d->lost_root].key), p->command);
+    } else if (d->lost == LOST_DISPLACED) {
+        cause = describe_displaced(p);
+        remedy = say(p, "put it back as it was; or %s", choice(p));
     } else {
         cause = causes[d->lost];
         remedy = choice(p);
@@ -351,6 +381,28 @@ static void add_busy_files(struct phrases *p)
     }
 }
 
+static bool is_cut_short(const struct share_path *p)
+{
+    return p->state == PATH_BUSY && path_may_be_cut_short(p);
+}
+
+static void add_cut_files(struct phrases *p)
+{
+    const char *names = paths(p, is_cut_short);
+    if (names != NULL) {
+        add_with_paths(
+            p, SHARE_BUSY_FILE,
+            say(p,
+                "a full disk may have cut short %s of the shared service %s, "
+                "so that is neither shared nor replaced",
+                names, p->name),
+            say(p,
+                "free some space, and write the file again, or touch it if it "
+                "is whole; to take the shared files: %s --reset",
+                p->command));
+    }
+}
+
 /* --- paths that are not carried --- */
 
 static bool is_too_large(const struct share_path *p)
@@ -480,6 +532,7 @@ void warnings_of_decision(struct runner *r, struct buf *to)
         add_shared_failure(&p);
         add_differences(&p);
         add_busy_files(&p);
+        add_cut_files(&p);
         add_unpublished(&p);
         add_obstacles(&p);
     }

@@ -31,6 +31,7 @@ static void fill(struct ledger *l)
                          .revision = 7,
                          .accounts = 8,
                          .lost = LOST_OLD_CLUSTER,
+                         .has_displaced = true,
                          .has_had_service = true,
                          .needs_restart = true,
                          .own_failure = {OUTCOME_STOPPED, 9, 10, 11},
@@ -52,6 +53,8 @@ static void fill(struct ledger *l)
     p->own.known = (struct version_pair){p->base, p->loaded};
     p->own.planned = (struct version_pair){p->packaged, p->shared};
     p->own.is_unclear = true;
+    p->identity.followed = UINT64_MAX - 1;
+    p->cut_ns = 21;
     versions_add(&p->earlier, 19);
     for (uint64_t i = 0; i < VERSIONS_MAX; i++) {
         versions_add(&p->seen, 20 + i);
@@ -76,6 +79,8 @@ static void expect_same_path(const struct share_path *a,
     EXPECT_INT(a->package, b->package);
     EXPECT_INT(a->revision, b->revision);
     EXPECT_INT(a->failed, b->failed);
+    EXPECT_INT(a->identity.followed, b->identity.followed);
+    EXPECT_INT(a->cut_ns, b->cut_ns);
     EXPECT_INT(a->may_be_mirrored, b->may_be_mirrored);
     EXPECT_INT(a->keeps_copy, b->keeps_copy);
     assert_memory_equal(&a->earlier, &b->earlier, sizeof a->earlier);
@@ -103,6 +108,7 @@ TEST(ledger, every_stored_field_is_read_back)
     EXPECT(l.cluster == UINT64_MAX && l.verdict_serial == 6);
     EXPECT(l.revision == 7 && l.accounts == 8 && l.known_bad == 15);
     EXPECT_INT(l.lost, LOST_OLD_CLUSTER);
+    EXPECT(l.has_displaced);
     EXPECT(l.has_had_service && !l.needs_reload && l.needs_restart);
     expect_failure(l.own_failure, OUTCOME_STOPPED, 9);
     expect_failure(l.shared_failure, OUTCOME_TIMED_OUT, 12);
@@ -143,6 +149,20 @@ TEST(ledger, a_root_with_another_source_joins_again)
     EXPECT_INT(l.joined, 0);
     EXPECT_INT(ledger_get(&l, "B")->base.kind, ENTRY_NONE);
     EXPECT_INT(ledger_get(&l, "A")->base.kind, ENTRY_DIRECTORY);
+    ledger_fini(&l);
+}
+
+/* A link has changed. The stored ledger has no identity for that root. */
+TEST(ledger, a_root_with_another_local_path_does_not_join_again)
+{
+    scoped_arena arena = {0};
+    scoped_buf data = {0};
+    struct ledger l = {.roots = {{"/srv/other", app.source}, conf},
+                       .roots_count = 2};
+    encode_filled(&data);
+    EXPECT(ledger_decode(buf_bytes(&data), &arena, &l));
+    EXPECT_INT(ledger_get(&l, "A")->base.kind, ENTRY_DIRECTORY);
+    EXPECT_INT(ledger_get(&l, "A")->identity.followed, IDENTITY_UNKNOWN);
     ledger_fini(&l);
 }
 

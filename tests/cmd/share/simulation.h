@@ -41,7 +41,8 @@ enum line_kind {
     LINE_LARGE,    /* a file with it is too large for the cluster */
     LINE_PACKAGED, /* a package has written it */
     LINE_OWN,      /* a daemon has written it */
-    LINE_PARTIAL   /* a program that still has the file open has written it */
+    LINE_PARTIAL,  /* a program that still has the file open has written it */
+    LINE_STRAY     /* it is in a directory that has displaced the root */
 };
 enum symptom { FAILS_CHECK, FAILS_RELOAD, FAILS_LATER, SYMPTOMS };
 
@@ -93,6 +94,11 @@ struct machine {
     enum claim_right right;
 
     struct tree files;
+    /* Names the directory at AT_ROOT. While another one is in its place,
+     * `hidden` has the machine's own. */
+    uint64_t directory;
+    struct tree hidden;
+    bool is_displaced;
     struct buf saved; /* the ledger */
     uint64_t serial;
     struct change journal[2 * PATHS];
@@ -136,6 +142,7 @@ struct simulation {
 
     bool has_faults, only_appends, is_distant, is_traced;
     bool keeps_own_writes;
+    bool displaces_roots;     /* in a storm */
     bool has_obstacles;       /* users write large files, and run chattr */
     bool loses_unsynced_data; /* when a storm switches a machine off */
     bool has_requests;        /* --publish may have spread a daemon's lines */
@@ -234,6 +241,10 @@ void user_remove(struct machine *m, enum path top);
 /* The file loses its data in a power cut. That is excused only for a version
  * that is neither a saved base nor published. */
 void disk_lose_file(struct machine *m, enum path p);
+/* Another directory takes the first root's place, or the root vanishes, as
+ * after an unmount. Users leave the machine alone until the root returns. */
+void disk_displace_root(struct machine *m);
+void disk_return_root(struct machine *m);
 /* Removes every line that fails anywhere, or is too large. */
 void user_mend(struct machine *m);
 void user_edit(struct machine *m);

@@ -40,7 +40,7 @@ static void trace_path(const struct machine *m, enum path p)
 {
     static const char *const kinds[] = {"none", "file", "directory", "link"};
     static const char *const marks[] = {"",        "typo", "local", "large",
-                                        "package", "own",  "part"};
+                                        "package", "own",  "part",  "stray"};
     const struct tree *t = m != NULL ? &m->files : &sim.cluster.files;
     const struct entry *e = &t->at[p].entry;
     const struct text *text = text_of(e);

@@ -129,6 +129,24 @@ void restore_cluster(const struct cluster *old)
     sim.has_faults = has_faults;
 }
 
+/* An installation cannot be taken back in a directory that is gone. */
+static void displace_root(struct machine *m)
+{
+    if (m->journal_count > 0) {
+        return;
+    }
+    disk_displace_root(m);
+    for (size_t left = pick(4); left > 0; left--) {
+        user_edit(pick_machine());
+        simulate(pick_ms(8000));
+    }
+    for (machine_power_off(m); pick(2) == 0;) {
+        simulate(pick_ms(5000));
+    }
+    disk_return_root(m);
+    boot(m);
+}
+
 static void toggle_service(struct machine *m)
 {
     if (m->service == SERVICE_RUNNING && pick(2) == 0) {
@@ -175,7 +193,9 @@ void storm(enum weather weather)
     for (size_t left = 3 + pick(30); left > 0; left--) {
         struct machine *m = pick_machine();
         const size_t dice = pick(16 + 6 * (size_t)weather);
-        if (dice < 10) {
+        if (sim.displaces_roots && dice < 3) {
+            displace_root(m);
+        } else if (dice < 10) {
             user_edit(m);
         } else if (dice < 12) {
             user_edit(NULL);

@@ -256,6 +256,72 @@ static void story_of_a_removed_configuration(void)
     require_same(m, &before, "the one before the removal");
 }
 
+/* The others go on meanwhile, and the machine may boot. Then its root returns,
+ * or a command chooses a side. */
+static void story_of_a_displaced_root(void)
+{
+    struct machine *m = pick_machine();
+    struct machine *other = &sim.machines[(m->index + 1) % MACHINES];
+    const size_t end = pick(4);
+    sim.keeps_own_writes = end >= 2 && pick(2) == 0;
+    if (sim.keeps_own_writes) {
+        daemon_write(m, AT_B);
+        settle_in_agreement();
+    }
+    user_write(other, AT_B, 0, line_new(LINE_GOOD, 0));
+    simulate(pick_ms(12000));
+    while (m->journal_count > 0) {
+        simulate(10 * MS_NS);
+    }
+    disk_displace_root(m);
+    const bool has_root = m->files.at[AT_ROOT].entry.kind != ENTRY_NONE;
+    const uint16_t line = line_new(LINE_GOOD, 0);
+    const struct entry stray = m->files.at[AT_A].entry;
+    user_write(other, AT_A, 0, line);
+    for (size_t left = pick(3); left > 0; left--) {
+        machine_power_off(m);
+        simulate(pick_ms(5000));
+    }
+    settle();
+    require(state_of(m) == SHARE_LOST,
+            "another directory is taken for an edit");
+    require_same(other, tree_of(NULL), "the cluster's");
+    if (end == 0 && has_root) {
+        m->is_displaced = false;
+        user_request(m, REQUEST_PUBLISH);
+        settle_in_agreement();
+        require_everywhere(AT_A, text_of(&stray)->lines[0], true);
+        return;
+    }
+    if (end == 1) {
+        m->is_displaced = false;
+        user_request(m, REQUEST_RESET);
+    } else {
+        disk_return_root(m);
+    }
+    settle_in_agreement();
+    require_everywhere(AT_A, line, true);
+}
+
+/* A restored copy has nothing that could be taken for an edit. */
+static void story_of_a_copied_root(void)
+{
+    struct machine *m = pick_machine();
+    m->directory++;
+    machine_wake(m);
+    settle_in_agreement();
+    const uint16_t line = line_new(LINE_GOOD, 0);
+    user_write(m, AT_A, 0, line);
+    settle_in_agreement();
+    require_everywhere(AT_A, line, true);
+}
+
+static void story_of_displaced_roots_with_faults(void)
+{
+    sim.displaces_roots = true;
+    story_of_edits();
+}
+
 /* A script's edits leave no pause for a trial. */
 static void story_of_continuous_edits(void)
 {
@@ -775,6 +841,21 @@ TEST(simulation, paths_that_stop_only_themselves)
 TEST(simulation, removed_configuration)
 {
     run(story_of_a_removed_configuration, 10);
+}
+
+TEST(simulation, displaced_root)
+{
+    run(story_of_a_displaced_root, 50);
+}
+
+TEST(simulation, copied_root)
+{
+    run(story_of_a_copied_root, 3);
+}
+
+TEST(simulation, displaced_roots_with_faults)
+{
+    run(story_of_displaced_roots_with_faults, 50);
 }
 
 TEST(simulation, continuous_edits)

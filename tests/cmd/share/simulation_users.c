@@ -17,7 +17,7 @@ static bool is_below(enum path p, enum path top)
 static bool may_edit(struct machine *m, enum path top)
 {
     bool may = m == NULL || (m->service != SERVICE_MISSING && !m->is_spared &&
-                             m->right != CLAIM_DENIED);
+                             !m->is_displaced && m->right != CLAIM_DENIED);
     each_path(p)
     {
         const struct node *n = &tree_of(m)->at[p];
@@ -152,6 +152,43 @@ void disk_lose_file(struct machine *m, enum path p)
     trace(m, "loses the data of %s", path_key(p));
     put(m, p, &empty);
     m->files.at[p].is_unsynced = false;
+}
+
+void disk_displace_root(struct machine *m)
+{
+    const struct entry stray =
+        with_line(ENTRY_MISSING, 0, line_new(LINE_STRAY, 0));
+    const bool vanishes = pick(4) == 0;
+    must(!m->is_displaced);
+    user_close(m);
+    trace(m, "has its root displaced");
+    m->hidden = m->files;
+    m->is_displaced = m->is_edited = true;
+    m->directory++;
+    each_path(p)
+    {
+        /* Some of its files are the same as in the cluster. */
+        const bool is_copy = p == AT_ROOT || (p == AT_B && pick(2) == 0);
+        const struct entry *e = is_copy     ? &tree_of(NULL)->at[p].entry
+                                : p == AT_A ? &stray
+                                            : ENTRY_MISSING;
+        if (p != AT_SECOND_ROOT) {
+            tree_put(m, p, vanishes ? ENTRY_MISSING : e);
+        }
+    }
+    machine_wake(m);
+}
+
+void disk_return_root(struct machine *m)
+{
+    must(m->is_displaced);
+    trace(m, "has its root again");
+    m->hidden.at[AT_SECOND_ROOT] = m->files.at[AT_SECOND_ROOT];
+    m->files = m->hidden;
+    m->is_displaced = false;
+    m->is_edited = true;
+    m->directory--;
+    machine_wake(m);
 }
 
 static enum path pick_file(void)

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "cmd/share/rules/identity.h"
 #include "cmd/share/rules/ledger_codec.h"
 #include "cmd/share/rules/own_writes.h"
 #include "lib/base/fiber.h"
@@ -81,7 +82,11 @@ static void scan(struct machine *m)
         }
     }
     w->facts.keeps_own_writes = sim.keeps_own_writes;
+    ledger_root(&w->ledger, 0)->identity.found = IDENTITY_HASHES + m->directory;
+    ledger_root(&w->ledger, 1)->identity.found = IDENTITY_HASHES;
+    identities_compare(&w->ledger);
     own_writes_hide(&w->ledger, &w->facts);
+    identities_adopt_harmless(&w->ledger);
     w->facts.now_ns = sim.now_ns;
     w->facts.serial = m->serial;
     m->is_edited = false;
@@ -469,6 +474,8 @@ static void require_publishable(const struct machine *m, const struct step *s)
     for (size_t i = 0; i < t->count; i++) {
         require(sim.lines[t->lines[i]].kind != LINE_PARTIAL,
                 "machine %zu publishes an open file", m->index);
+        require(sim.lines[t->lines[i]].kind != LINE_STRAY || sim.has_requests,
+                "machine %zu publishes another directory's file", m->index);
         require(sim.lines[t->lines[i]].kind != LINE_OWN || sim.has_requests,
                 "machine %zu publishes its daemon's line", m->index);
     }

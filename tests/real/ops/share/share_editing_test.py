@@ -159,7 +159,9 @@ def accidents_stay_on_their_machine(s, n1, n2, n3):
     n2.must("mv /etc/nginx /etc/nginx.old")
     s.expect_warning("share_lost_track", n2)
     n1.must("nginx -t")
-    s.spread(n2, "cp -a /etc/nginx.old /etc/nginx; ")
+    n2.must("cp -a /etc/nginx.old /etc/nginx")
+    s.settle()  # an exact copy is followed, but not one that has an edit already
+    s.spread(n2)
 
     s.each(lambda m: m.must("mkdir /etc/nginx/.git; hostname >/etc/nginx/.git/index"))
     n1.must("cp -a $file /root/commit")

@@ -408,7 +408,8 @@ def a_mount_inside_the_directory_is_left_alone(base):
             subprocess.run(["mount", "--bind", base + "/volume", share.directory + "/sub"], check=True)
             stack.callback(rig.unmount, share.directory + "/sub")
             fill(share.source, {"conf": b"1", "sub/new": b"1"})
-        share.settle()
+        share.settle("share_lost_track")
+        expect_equal(share.order("reset"), [], "the problems after a reset")
         expect_sides(share, {"conf": b"1", "sub/own": b"secret"}, {"conf": b"1", "sub/old": b"0", "sub/new": b"1"})
 
 

@@ -187,6 +187,9 @@ def replace_the_parent(base, side, quiet_s):
             tap.settle(quiet_s)
             os.rename(top, top + ".old")
             os.rename(top + ".next", top)
+            if side == "directory":
+                tap.wait_until(share.problems, 15, "the loss of track")
+                expect_equal(share.order("publish"), [], "the problems after publishing")
             share.reload("the replacement of " + top)
             put(top + "/app/sub/conf", b"edit")
             share.reload("an edit")
