@@ -9,7 +9,7 @@
 static bool is_poll(const struct operation *op)
 {
     return comma_list_has(
-               "ca,status,report,locate,old-clients,renew,connect-back",
+               "ca,status,report,locate,old-clients,renew,connect-back,absent",
                op->name, strlen(op->name)) &&
            fields_get(&op->response, PKI_CERT)[0] == '\0';
 }

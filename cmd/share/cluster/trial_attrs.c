@@ -354,13 +354,24 @@ int trial_attrs_describe(const struct trial_attrs *attrs, const char *paths)
                : errno;
 }
 
-void trial_attrs_drop_failures(const struct trial_attrs *attrs)
+int trial_attrs_drop_record(const struct trial_attrs *attrs, size_t i)
 {
     scoped_place home = open_home(attrs);
-    size_t i = 0;
-    registry_each (name, &attrs->names) {
-        if (attrs->others[i++].failed.count > 0) {
-            (void)fremovexattr(home.directory, name);
+    const char *name = (const char *)attrs->names.data;
+    must(i < attrs->others_count);
+    for (; i > 0; i--) {
+        name += strlen(name) + 1;
+    }
+    return home.directory >= 0 && fremovexattr(home.directory, name) == 0
+               ? 0
+               : errno;
+}
+
+void trial_attrs_drop_failures(const struct trial_attrs *attrs)
+{
+    for (size_t i = 0; i < attrs->others_count; i++) {
+        if (attrs->others[i].failed.count > 0) {
+            (void)trial_attrs_drop_record(attrs, i);
         }
     }
 }

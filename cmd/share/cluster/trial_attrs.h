@@ -50,6 +50,8 @@ int trial_attrs_store_record(struct trial_attrs *attrs,
                              const char *share, const char *files);
 /* Stores the share's name and paths (summary.h), unless they are there. */
 int trial_attrs_describe(const struct trial_attrs *attrs, const char *paths);
+/* Removes the record of others[i]. */
+int trial_attrs_drop_record(const struct trial_attrs *attrs, size_t i);
 /* Removes the records of other machines' failures. Those machines write them
  * again if they still exist. */
 void trial_attrs_drop_failures(const struct trial_attrs *attrs);

@@ -1,16 +1,15 @@
 /* Both kinds of notes are stored as ledgers:
  *
  *   before-dpkg   revision: dpkg's process; base: the files; package: which of
- *                 them are edited; keeps_copy: which are links to others;
- *                 accounts: a hash of the states of the packages with conffiles
- *                 there; has_had_service: the service is installed
+ *                 them are edited; keeps_copy: which are links into /usr;
+ *                 accounts and cluster: the hashes of the owners' and their
+ *                 dependents' states; has_had_service: the service is installed
  *   packaged-N    base and packaged: a path before and after; has_had_service:
  *                 false if the service has been removed */
 
 #include "cmd/share/local/packages.h"
 
 #include <fcntl.h>
-#include <fnmatch.h>
 #include <glob.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -21,6 +20,7 @@
 #include "cmd/ctl/message.h"
 #include "cmd/share/daemons.h"
 #include "cmd/share/local/local_scan.h"
+#include "cmd/share/local/package_states.h"
 #include "cmd/share/state.h"
 #include "lib/base/file.h"
 #include "lib/base/hash/md5.h"
@@ -28,6 +28,7 @@
 #include "lib/base/quote.h"
 #include "lib/base/safe_path.h"
 #include "lib/base/text.h"
+#include "lib/pki/records.h"
 
 #define HOOKS_DIR "/etc/dpkg/dpkg.cfg.d"
 #define HOOKS     "keelfs-share"
@@ -107,48 +108,17 @@ static struct share_path *find_path(struct ledger *l, const char *path)
     return NULL;
 }
 
-/* A conffile's line in dpkg's database is " PATH MD5 [FLAG...]". Returns
- * whether that path is the share's, even if the file is missing. */
-static bool note_conffile(const struct side *local, char *line)
+/* The line is "PATH MD5 [FLAG...]". */
+static void note_conffile(const struct side *local, const char *line)
 {
-    const char *path = strsep(&line, " ");
-    struct share_path *p = find_path(local->ledger, path);
-    bool is_shared = false;
-    for (size_t i = 0; i < local->ledger->roots_count; i++) {
-        is_shared |= path_is_within(path, local->ledger->roots[i].local);
-    }
-    if (p != NULL && line != NULL && p->local.kind == ENTRY_FILE &&
-        has_md5(local, p->key, line)) {
+    scoped_buf path = {0};
+    const char *sum = strchrnul(line, ' ');
+    buf_printf(&path, "%.*s", (int)(sum - line), line);
+    struct share_path *p = find_path(local->ledger, buf_text(&path));
+    if (p != NULL && *sum != '\0' && p->local.kind == ENTRY_FILE &&
+        has_md5(local, p->key, sum + 1)) {
         p->package = PACKAGE_PRISTINE;
     }
-    return is_shared;
-}
-
-/* Returns a hash of the states of the packages that have conffiles there. */
-static uint64_t note_conffiles(const struct side *local)
-{
-    char path[PATH_MAX], *line = NULL;
-    size_t capacity = 0;
-    scoped_buf state = {0}, all = {0};
-    FILE *database = fopen(on_machine(DATABASE "/status", path), "re");
-    while (database != NULL && getline(&line, &capacity, database) > 0) {
-        if (line[0] == '\n') {
-            buf_clear(&state);
-        } else if (strncmp(line, " /", 2) == 0) {
-            if (note_conffile(local, line + 1)) {
-                buf_append(&all, buf_bytes(&state));
-                buf_clear(&state);
-            }
-        } else if (fnmatch("@(Package|Status|Version):*", line, FNM_EXTMATCH) ==
-                   0) {
-            buf_puts(&state, line);
-        }
-    }
-    free(line);
-    if (database != NULL) {
-        (void)fclose(database);
-    }
-    return hash_of(buf_bytes(&all));
 }
 
 /* A link that leads to an edited file, such as a renewed certificate's, must be
@@ -160,26 +130,34 @@ static void note_link(struct ledger *l, struct share_path *link)
     ledger_put_path(l, link->key, false, &path);
     const struct share_path *p =
         realpath(buf_text(&path), target) != NULL ? find_path(l, target) : NULL;
-    link->keeps_copy = p != NULL;
+    const ssize_t size = readlink(buf_text(&path), target, sizeof target - 1);
+    target[size > 0 ? size : 0] = '\0';
+    link->keeps_copy =
+        p == NULL && path_is_within(target + strspn(target, "./"), "usr");
     if (p != NULL && p->package == PACKAGE_EDITED) {
         link->package = PACKAGE_EDITED;
     }
 }
 
-static bool has_service(const char *share)
+/* Returns "" if the settings cannot be read. */
+static const char *units_of(struct arena *arena, const char *share)
 {
-    scoped_arena arena = {0};
     scoped_buf variables = {0};
-    return !share_settings_load(share, &variables) ||
-           daemons_are_installed(
-               share_settings_of(&arena, share, &variables).units);
+    return share_settings_load(share, &variables)
+               ? arena_text(
+                     arena,
+                     bytes_of(
+                         share_settings_of(arena, share, &variables).units))
+               : "";
 }
 
 /* Gives an empty ledger the roots of `like`, and reads their files. */
 static bool look(const struct ledger *like, const char *share,
                  struct ledger *ret)
 {
+    scoped_arena arena = {0};
     struct local_scan scan = {.side = {.ledger = ret}, .events = -1};
+    const char *units = units_of(&arena, share);
     memcpy(ret->roots, like->roots, sizeof ret->roots);
     ret->roots_count = like->roots_count;
     if (ret->roots_count == 0 || local_scan(&scan, NULL) != ST_OK) {
@@ -191,14 +169,20 @@ static bool look(const struct ledger *like, const char *share,
         p->package =
             p->local.kind == ENTRY_FILE ? PACKAGE_EDITED : PACKAGE_PRISTINE;
     }
-    ret->accounts = note_conffiles(&scan.side);
+    struct package_states states = package_states_read(ret, units);
+    ret->accounts = states.owners;
+    ret->cluster = states.dependents;
+    registry_each (line, &states.conffiles) {
+        note_conffile(&scan.side, line);
+    }
+    buf_fini(&states.conffiles);
     ledger_each(p, ret)
     {
         if (p->local.kind == ENTRY_LINK) {
             note_link(ret, p);
         }
     }
-    ret->has_had_service = has_service(share);
+    ret->has_had_service = units[0] == '\0' || daemons_are_installed(units);
     return true;
 }
 
@@ -244,22 +228,43 @@ void packages_before(const char *share, pid_t dpkg)
     ledger_fini(&before);
 }
 
-/* Whether it changes a conffile, a link to one, or a directory's rights. Other
- * packages add only directories, and links to their files elsewhere. */
-static bool concerns_conffiles(const struct share_path *old,
-                               const struct share_path *now)
+/* Without a database, any package may have changed the files. */
+static bool have_owners_changed(const struct ledger *before,
+                                const struct ledger *after)
 {
-    return old->keeps_copy || now->keeps_copy || old->base.kind == ENTRY_FILE ||
-           (old->base.kind == ENTRY_DIRECTORY &&
-            now->packaged.kind == ENTRY_DIRECTORY);
+    return before->accounts != after->accounts || after->accounts == 0;
 }
 
-/* Leaves only the changed paths in `after`. A pristine change raises no
- * warning, so it must not be one that somebody has made while dpkg was busy
- * with other packages. */
+/* Whether the path is, or lies in, a directory that has come or gone. */
+static bool is_in_other_directory(struct ledger *before, struct ledger *after,
+                                  const struct share_path *p)
+{
+    bool is = false;
+    for (; p != NULL && !is; p = ledger_parent(after, p)) {
+        const uint32_t old = ledger_get(before, p->key)->base.kind,
+                       now = p->packaged.kind;
+        is = (old == ENTRY_NONE && now == ENTRY_DIRECTORY) ||
+             (old == ENTRY_DIRECTORY && now == ENTRY_NONE);
+    }
+    return is;
+}
+
+/* Apart from the owners, a module's package links its file in /usr into the
+ * share, and postgresql-17 creates and removes a directory for its version. */
+static bool is_by_package(struct ledger *before, struct ledger *after,
+                          const struct share_path *p)
+{
+    const struct share_path *old = ledger_get(before, p->key);
+    const bool is_module = (old->keeps_copy || old->base.kind == ENTRY_NONE) &&
+                           (p->keeps_copy || p->packaged.kind == ENTRY_NONE);
+    const bool have_dependents_changed = before->cluster != after->cluster;
+    return have_owners_changed(before, after) || is_module ||
+           (have_dependents_changed && is_in_other_directory(before, after, p));
+}
+
+/* Leaves only the paths in `after` that packages have changed. */
 static void compare(struct ledger *before, struct ledger *after)
 {
-    const bool was_about_others = before->accounts == after->accounts;
     ledger_each(p, before)
     {
         (void)ledger_get(after, p->key);
@@ -271,15 +276,19 @@ static void compare(struct ledger *before, struct ledger *after)
             p->package == PACKAGE_EDITED || old->package == PACKAGE_EDITED;
         p->base = p->loaded = p->shared = old->base;
         p->package = is_edited ? PACKAGE_EDITED : PACKAGE_PRISTINE;
-        const bool is_by_hand =
-            was_about_others && !is_edited && concerns_conffiles(old, p);
-        if (is_by_hand || entry_equal(&p->base, &p->packaged)) {
+        if (entry_equal(&p->base, &p->packaged) ||
+            !is_by_package(before, after, p)) {
             p->base = p->loaded = p->shared = p->local = *ENTRY_MISSING;
             p->is_foreign = false;
         }
     }
     ledger_prune(after);
     after->has_had_service |= !before->has_had_service;
+}
+
+static bool is_news(const struct ledger *note)
+{
+    return note->paths.count > 0 || !note->has_had_service;
 }
 
 static void find_notes(const struct records *r, glob_t *ret)
@@ -318,8 +327,7 @@ void packages_after(const char *share, pid_t dpkg)
     if (records_read_ledger(&r, BEFORE, &arena, &before, NULL) == ST_OK &&
         look(&before, share, &after)) {
         compare(&before, &after);
-        const bool is_news = after.paths.count > 0 || !after.has_had_service;
-        if (is_news && add_note(&r, &after, &why) != ST_OK) {
+        if (is_news(&after) && add_note(&r, &after, &why) != ST_OK) {
             ctl_warn("%s, so a package's changes are shared like edits",
                      why.text);
         }
@@ -357,6 +365,45 @@ bool packages_are_changing(const struct records *r, const char *share)
         packages_after(share, 0);
     }
     return false;
+}
+
+/* Between two runs of dpkg, or before apt's first one, only a package that is
+ * half installed matters. A share without a ledger has no hooks, and waits. */
+bool packages_interfere(const struct records *r, const char *share)
+{
+    scoped_arena arena = {0};
+    struct ledger stored = {0}, now = {0};
+    const bool is_running = file_exists(r->directory, BEFORE);
+    bool does = records_read_ledger(r, is_running ? BEFORE : RECORDS_LEDGER,
+                                    &arena, &stored, NULL) != ST_OK;
+    if (!does && !is_running) {
+        struct package_states states =
+            package_states_read(&stored, units_of(&arena, share));
+        does = states.is_unfinished || states.owners == 0;
+        buf_fini(&states.conffiles);
+    } else if (!does && look(&stored, share, &now)) {
+        compare(&stored, &now);
+        does = have_owners_changed(&stored, &now) ||
+               stored.cluster != now.cluster || is_news(&now);
+    } else {
+        does = true;
+    }
+    ledger_fini(&stored);
+    ledger_fini(&now);
+    return does;
+}
+
+/* A run that has just ended has left its note before that. */
+bool packages_have_interfered(const struct records *r, const char *share)
+{
+    glob_t notes = {0};
+    if (packages_are_changing(r, share) && packages_interfere(r, share)) {
+        return true;
+    }
+    find_notes(r, &notes);
+    const bool has_notes = notes.gl_pathc > 0;
+    globfree(&notes);
+    return has_notes;
 }
 
 enum status packages_take_notes(struct records *r, struct ledger *l,

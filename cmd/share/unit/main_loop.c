@@ -13,6 +13,7 @@
 #include "cmd/common/systemd.h"
 #include "cmd/ctl/message.h"
 #include "cmd/local/local_machine.h"
+#include "cmd/share/cluster/departed.h"
 #include "cmd/share/cluster/seeding.h"
 #include "cmd/share/local/authors.h"
 #include "cmd/share/local/packages.h"
@@ -30,6 +31,10 @@
 #define OUTAGE_NS    (10 * SECOND_NS) /* until a dead mount is reported */
 #define PACKAGING_NS (600 * SECOND_NS)
 #define MOUNTS_NS    (5 * SECOND_NS) /* while a container has an old file */
+/* While other machines hold something back, the share asks so often whether
+ * they still exist. */
+#define DEPARTED_NS (60 * SECOND_NS)
+#define REWRITE_NS  (3 * SECOND_NS) /* for a machine to restore its record */
 
 struct main_loop {
     struct runner *runner;
@@ -43,6 +48,8 @@ struct main_loop {
     uint64_t serial;    /* of the ledger when the mounts were last examined */
     struct buf mounts;  /* those findings */
     struct owners_monitor owners;
+    int64_t departed_ns; /* when to look for departed machines, or 0 */
+    struct buf dropped;  /* see departed.h */
 };
 
 void main_loop_notify(bool is_ready, const char *format, ...)
@@ -284,7 +291,9 @@ static enum round_result run_round(struct main_loop *loop)
         r->local.due_ns = 0;
         return ROUND_FAILED;
     }
+    r->minds_packages = !r->has_old_files;
     const enum round_result result = round_run(&r->world);
+    r->minds_packages = false;
     if (result == ROUND_FAILED) {
         r->local.due_ns = 0;
     }
@@ -364,6 +373,31 @@ static int64_t earlier(int64_t one_ns, int64_t other_ns)
     return other_ns != 0 && other_ns < one_ns ? other_ns : one_ns;
 }
 
+/* Returns when it is due again, or 0. */
+static int64_t drop_departed_machines(struct main_loop *loop)
+{
+    struct runner *r = loop->runner;
+    const struct decision *d = &r->world.decision;
+    const struct trial_attrs *attrs = &r->source.attrs;
+    bool is_held_back = false;
+    for (size_t i = 0; i < attrs->others_count; i++) {
+        is_held_back |=
+            d->record.packaged.count > 0 || attrs->others[i].failed.count > 0;
+    }
+    if (!is_held_back || d->may_be_standby || r->refused_ns != 0) {
+        loop->departed_ns = 0;
+    } else if (job_now_ns() >= loop->departed_ns) {
+        loop->departed_ns = job_now_ns() + DEPARTED_NS;
+        if (departed_drop_records(attrs, &loop->dropped)) {
+            machine_sleep_ms(REWRITE_NS / MS_NS);
+            r->is_source_due = true;
+            r->source.has_read_attrs = false;
+            return job_now_ns();
+        }
+    }
+    return loop->departed_ns;
+}
+
 /* Work that no change waits for. Returns when it is due again. */
 static int64_t tidy_up(struct main_loop *loop)
 {
@@ -385,7 +419,7 @@ static int64_t tidy_up(struct main_loop *loop)
         !owners_monitor_step(&loop->owners, r)) {
         due_ns = job_now_ns() + RETRY_NS;
     }
-    return due_ns;
+    return earlier(due_ns, drop_departed_machines(loop));
 }
 
 /* Returns when to run the next round at the latest. */
@@ -478,6 +512,17 @@ static void watch_local_files(struct runner *r)
     runner_name_daemons(r);
 }
 
+/* Once the package manager has touched the share, that lasts until it ends. It
+ * may itself be waiting for the start of a service that is held back. */
+static bool awaits_packages(const struct main_loop *loop)
+{
+    const struct runner *r = loop->runner;
+    return !r->has_old_files &&
+           packages_are_changing(&r->records, r->settings.name) &&
+           (loop->packaging_ns != 0 ||
+            packages_interfere(&r->records, r->settings.name));
+}
+
 void main_loop_run(struct runner *r)
 {
     struct main_loop loop = {.runner = r};
@@ -491,9 +536,7 @@ void main_loop_run(struct runner *r)
     }
     check_prove(&r->settings);
     for (;;) {
-        /* dpkg may be waiting for the start of a service that is held back. */
-        if (!r->has_old_files &&
-            packages_are_changing(&r->records, r->settings.name)) {
+        if (awaits_packages(&loop)) {
             loop.packaging_ns =
                 loop.packaging_ns != 0 ? loop.packaging_ns : job_now_ns();
             announce(&loop);

@@ -16,6 +16,7 @@
 #include "cmd/share/local/authors.h"
 #include "cmd/share/local/journal.h"
 #include "cmd/share/local/local_sync.h"
+#include "cmd/share/local/packages.h"
 #include "cmd/share/local/roots.h"
 #include "cmd/share/rules/identity.h"
 #include "cmd/share/rules/own_writes.h"
@@ -269,7 +270,9 @@ static bool read_local(struct share_world *w)
         identities_adopt_harmless(&w->ledger);
     }
     w->facts.now_ns = job_now_ns();
-    return succeeds(r, st, &why);
+    return succeeds(r, st, &why) &&
+           !(r->minds_packages &&
+             packages_have_interfered(&r->records, r->settings.name));
 }
 
 static bool sync_local(struct share_world *w)

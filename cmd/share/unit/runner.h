@@ -37,6 +37,9 @@ struct runner {
      * reload, and a failure cannot give the service the old ones. */
     bool has_old_files;
 
+    /* A scan fails without a fault if it may have seen a package's change. */
+    bool minds_packages;
+
     /* The first failure of this round; ST_OK if there was none. */
     enum status failure;
     struct fault why;

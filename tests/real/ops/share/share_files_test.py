@@ -587,6 +587,31 @@ def what_happens_to_conffiles_and_their_links_while_dpkg_is_busy_with_other_pack
         expect_equal(stat.S_IMODE(os.stat(share.source).st_mode), 0o750, "the shared directory's mode")
 
 
+@test(limit=120)
+def only_a_package_with_files_there_is_blamed_and_waited_for(base):
+    with sharing(base, {"revoked": b"0", "keys": b"a b", "conf": b"0"}) as share:
+        def await_removal(name):
+            return "until ! test -e %s/%s; do sleep 0.1; done" % (share.source, name)
+        database = share.place + "/var/lib/dpkg"
+        fill(database, {"status": b"Package: web\nVersion: 1\n\nPackage: other\nVersion: 1\n", "updates/tmp.i": b"",
+                        "info/web:all.list": share.directory.encode() + b"\n", "info/other.list": b"/etc\n"})
+        share.settle()  # it has added its hooks
+        run_dpkg(share, 'echo "Package: other" >%s/updates/0000; rm revoked; printf a >keys; %s; rm %s/updates/0000'
+                 % (database, await_removal("revoked"), database))
+        share.settle()
+        shared = {"keys": b"a", "conf": b"0"}
+        expect_sides(share, shared)
+        # A package that depends on the owner answers only for its own directory.
+        run_dpkg(share, 'printf "\\nPackage: web-2\\nDepends: libc, web (>= 1)\\n" >>%s/status; '
+                 'mkdir 2; printf 2 >2/conf; rm keys' % database)
+        share.settle("share_local_change")
+        expect_sides(share, {"conf": b"0", "2/conf": b"2"}, {"conf": b"0"})
+        run_dpkg(share, 'echo "Package: web" >%s/updates/0000; printf 1 >conf; sleep 1; rm %s/updates/0000; '
+                 'touch -d tomorrow %s/info/web*' % (database, database, database))
+        share.settle("share_local_change")
+        expect_sides(share, {"conf": b"1", "2/conf": b"2"}, {"conf": b"0"})
+
+
 @test(limit=90)
 def a_received_edit_replaces_a_packages_rewrite_that_it_cannot_be_merged_with(base):
     """iptables-persistent saves the rules at each upgrade, under a line with the time."""
