@@ -691,6 +691,28 @@ TEST(part, never_replaces_a_good_value)
     end();
 }
 
+TEST(part, of_a_new_file_that_is_too_large_is_not_stored)
+{
+    rig_begin(&r, "");
+    r.kv.status.request_bytes_max = 1000;
+    EXPECT_INT(rig_create(&r, FUSE_ROOT_ID, "k", O_WRONLY, &node, &handle), 0);
+    EXPECT_INT(rig_write(&r, node, handle, 0, "a line\n", 0), 0);
+    EXPECT_INT(rig_write(&r, node, handle, 5000, "end", 0), EFBIG);
+    rig_pass(&r, 20000);
+    EXPECT_INT(rig_flush(&r, node, handle), EFBIG);
+    EXPECT_INT(rig_release(&r, node, handle), 0);
+    EXPECT_TEXT(rig_value(&r, "/k"), "-");
+    /* A file from mktemp exists already, and stays. */
+    (void)fake_put(&r.kv, "/k", "");
+    node = rig_walk(&r, "k");
+    EXPECT_INT(rig_open(&r, node, O_WRONLY | O_TRUNC, &handle), 0);
+    EXPECT_INT(rig_write(&r, node, handle, 0, "a line\n", 0), 0);
+    EXPECT_INT(rig_write(&r, node, handle, 5000, "end", 0), EFBIG);
+    EXPECT_INT(rig_flush(&r, node, handle), EFBIG);
+    EXPECT_TEXT(rig_value(&r, "/k"), "");
+    end();
+}
+
 TEST(part, of_who_was_killed)
 {
     static const struct {

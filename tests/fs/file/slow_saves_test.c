@@ -196,3 +196,63 @@ TEST(slow_saves, readers_do_not_wait_for_constant_syncs)
     }
     end_with("6ew");
 }
+
+/* --- a file that its writer keeps open --- */
+
+static void begin_with_first_contents(void)
+{
+    rig_begin(&r, "");
+    list_init(&slow);
+    (void)fake_put(&r.kv, "/k", "");
+    node = rig_walk(&r, "k");
+    EXPECT_INT(rig_open(&r, node, O_RDWR, &handle), 0);
+}
+
+/* As for Python's NamedTemporaryFile, which O_EXCL has published empty. */
+TEST(slow_saves, a_reader_waits_for_first_contents_and_does_not_hasten_them)
+{
+    begin_with_first_contents();
+    EXPECT_INT(rig_write(&r, node, handle, 0, "job", O_RDWR), 0);
+    ask_open();
+    pass_ms(900);
+    EXPECT(!rig_reply(&r)->there);
+    EXPECT_TEXT(rig_value(&r, "/k"), "");
+    pass_ms(300);
+    expect_opened("job");
+    end_with("job");
+}
+
+TEST(slow_saves, a_reader_does_not_wait_for_a_descriptor_that_is_old)
+{
+    begin_with_first_contents();
+    pass_ms(10000);
+    EXPECT_INT(rig_write(&r, node, handle, 0, "job", O_RDWR), 0);
+    ask_open();
+    expect_opened("");
+    end_with("");
+}
+
+/* A remote mount learns of an outage only after many seconds. */
+TEST(slow_saves, a_write_after_a_failed_read_is_saved_once_the_store_responds)
+{
+    for (int responds = 0; responds < 2; responds++) {
+        const struct fuse_open_in in = {.flags = O_RDONLY};
+        begin(PID_A, O_WRONLY | O_TRUNC);
+        (void)fake_put(&r.kv, "/input", "more");
+        const uint64_t input = rig_walk(&r, "input");
+        r.kv.status.received_ns = r.now_ns;
+        r.kv.hold = true;
+        (void)rig_ask(&r, FUSE_OPEN, input, &in, sizeof in, NULL, 0);
+        rig_run(&r);
+        pass_ms(5100);
+        (void)expect_reply(ETIMEDOUT);
+        r.kv.hold = false;
+        if (responds) {
+            r.kv.status.received_ns = r.now_ns;
+        }
+        EXPECT_INT(rig_write(&r, node, handle, 3, "er", O_WRONLY), 0);
+        EXPECT_INT(rig_flush(&r, node, handle), responds ? 0 : ETIMEDOUT);
+        EXPECT_INT(rig_release(&r, node, handle), 0);
+        end_with(responds ? "newer" : "old");
+    }
+}
