@@ -13,6 +13,7 @@
 #include <stdlib.h>
 
 #include "api/auth/internal.h"
+#include "api/auth/marking.h"
 
 #define POOL_MAX        1024
 #define RECORD_KEPT_MAX 512 /* bytes of access log buffer in a pooled call */
@@ -249,7 +250,7 @@ static void again_range(struct api_call *c)
 
 static void again_txn(struct api_call *c)
 {
-    kv_txn(c->api->kv, &c->txn);
+    api_marking_submit(c);
 }
 
 static void again_compact(struct api_call *c)

@@ -1,11 +1,12 @@
 /* The command `closed`: lists the entries that mounts close because they have
- * no stored mode. */
+ * no stored mode, or the directories that show the keys of roles to all. */
 
 #include <stdio.h>
 
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/message.h"
 #include "cmd/discovery/top_entries.h"
+#include "cmd/status/exposed.h"
 #include "lib/base/quote.h"
 #include "lib/base/text.h"
 #include "lib/kv/prefix.h"
@@ -15,6 +16,9 @@
 const struct ctl_flag ctl_closed_flags[] = {
     {"before-restart", 0, CTL_BOOL, "false",
      "Do nothing and succeed, because no restart closes an entry"},
+    {"exposed", 0, CTL_BOOL, "false",
+     "List instead the directories that a role can write, and whose keys all "
+     "local users can read"},
     {0},
 };
 
@@ -105,8 +109,7 @@ int ctl_closed(const struct args *a)
     struct fault why;
     const bool is_before_restart = args_bool(a, "before-restart");
     if (a->words_count > (is_before_restart ? 0 : 1)) {
-        ctl_fail(CTL_BAD_ARGS,
-                 "usage: keelfs closed [PREFIX | --before-restart]");
+        ctl_fail(CTL_BAD_ARGS, "usage: keelfs closed [--exposed] [PREFIX]");
     }
     if (is_before_restart) {
         return 0;
@@ -117,7 +120,11 @@ int ctl_closed(const struct args *a)
         ctl_fail(CTL_BAD_ARGS, "the prefix must end with a slash");
     }
     service_open(&s.service, a, NULL, (struct client_options){0});
-    ctl_check(list_entries(&s, prefix, &why), &why);
+    if (args_bool(a, "exposed")) {
+        ctl_check(exposed_list(&s.service, a, prefix, &s.text, &why), &why);
+    } else {
+        ctl_check(list_entries(&s, prefix, &why), &why);
+    }
     service_close(&s.service);
     (void)fputs(buf_text(&s.text), stdout);
     return 0;

@@ -4,6 +4,7 @@
 #include <sys/stat.h>
 
 #include "fs/core/access/owners.h"
+#include "fs/core/access/role_paths.h"
 #include "fs/core/access/sticky.h"
 #include "fs/core/attr.h"
 #include "fs/core/target.h"
@@ -55,6 +56,8 @@ static void make(struct fs_call *c)
     struct fs_record record;
     fs_attr_begin(c->fs, c->target.parent, &c->who, S_IFDIR | c->op.create.mode,
                   &record);
+    scoped_buf mark = {};
+    fs_role_mark_directory(c->fs, below, &record, &mark);
     if (c->fs->options.plain_keys) {
         struct fs_node *n = fs_local_create(c, true, BYTES_NONE, &record);
         if (n != NULL) {

@@ -30,5 +30,8 @@ bool fs_xattrs_were_listed(const struct fs_call *c);
  * that call from an encoded set. */
 void fs_xattr_begin(struct fs_call *c, const char *name, size_t size);
 void fs_xattr_reply_from(struct fs_call *c, struct bytes set);
+/* Appends ROLE_KEYS_NAME to a set if the record has a directory's mark
+ * (lib/kv/role_keys.h). It is never listed, so that no copy gets it. */
+void fs_xattrs_add_role_keys(const struct fs_record *r, struct buf *set);
 
 #endif

@@ -2,6 +2,7 @@
  * enabled. */
 
 #include "lib/base/must.h"
+#include "lib/kv/role_keys.h"
 #include "lib/proto/rpc.pb-c.h"
 #include "tests/api/rig.h"
 
@@ -21,9 +22,16 @@ static void listen_not(struct auth *a, struct auth_listener *l)
     list_init(&l->link); /* nobody logs in */
 }
 
+static enum status allow_all(struct auth *, const struct kv_caller *,
+                             enum auth_access, const struct kv_keys *)
+{
+    return ST_OK;
+}
+
 static void begin(struct rig *r)
 {
-    static const struct auth_ops ops = {.facts = facts, .listen = listen_not};
+    static const struct auth_ops ops = {
+        .facts = facts, .allows = allow_all, .listen = listen_not};
     static struct auth auth = {&ops};
     rig_begin(r);
     api_use_auth(r->api, &auth, &(struct api_auth_options){.ttl_s = 300});
@@ -93,5 +101,62 @@ TEST(identity, a_certificate_counts_only_without_a_token)
         rig_done(&r, call, ST_AUTH_TOKEN);
         call_fini(&c);
     }
+    rig_end(&r);
+}
+
+/* A file of mode 0640 that another member has created at revision 7. */
+static bool peek_file(struct kv *, struct bytes, struct kv_item *ret)
+{
+    static const uint8_t attrs[] = {1, 2, 2, 0xa0, 0x03};
+    *ret = (struct kv_item){.create_revision = 7,
+                            .mod_revision = 7,
+                            .attrs = {attrs, sizeof attrs}};
+    return true;
+}
+
+/* Takes a put that depends on this revision, and marks a file of this mode. */
+static struct kv_txn *take_marked_put(struct rig *r, int64_t revision,
+                                      uint32_t mode)
+{
+    struct kv_call *call = rig_take(r);
+    EXPECT(call != NULL);
+    struct kv_txn *txn = container_of(call, struct kv_txn, call);
+    struct fs_record record;
+    EXPECT_INT(txn->spec.compares_count, 1);
+    EXPECT_INT(txn->spec.compares[0].number, revision);
+    EXPECT(fs_record_read(txn->spec.success[0].txn->success[0].put.attrs,
+                          &record));
+    EXPECT_INT(role_mark_of(&record), ROLE_MARK_KEY);
+    EXPECT_INT(record.mode, mode);
+    return txn;
+}
+
+TEST(identity, a_roles_put_keeps_a_mode_that_its_member_had_not_seen)
+{
+    struct rig r;
+    uint8_t key[] = "a";
+    Etcdserverpb__PutRequest q = ETCDSERVERPB__PUT_REQUEST__INIT;
+    q.key = (ProtobufCBinaryData){1, key};
+    begin(&r);
+    struct grpc_call c = {.name = "web"};
+    call_ask(&c, "/etcdserverpb.KV/Put", &q);
+    struct kv_txn *txn = take_marked_put(&r, 0, 0);
+
+    struct kv_ops ops = *r.kv.ops;
+    ops.peek = peek_file;
+    r.kv.ops = &ops;
+    txn->result = (struct kv_txn_result){.succeeded = false};
+    rig_done(&r, &txn->call, ST_OK);
+    EXPECT(!c.finished);
+    txn = take_marked_put(&r, 7, 0640);
+
+    const struct kv_op_result put = {.type = KV_OP_PUT};
+    const struct kv_txn_result inner = {true, &put, 1};
+    const struct kv_op_result nested = {.type = KV_OP_TXN, .txn = &inner};
+    txn->result = (struct kv_txn_result){true, &nested, 1};
+    rig_done(&r, &txn->call, ST_OK);
+    EXPECT(c.finished);
+    EXPECT_INT(c.code, 0);
+    call_fini(&c);
     rig_end(&r);
 }

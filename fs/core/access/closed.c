@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "fs/authentication.h"
+#include "fs/core/access/role_paths.h"
 #include "fs/core/cache_policy.h"
 #include "fs/core/path.h"
 #include "lib/base/quote.h"
@@ -16,7 +17,12 @@
 
 struct refusal {
     struct buf key;
-    bool is_directory;
+    /* For the keys of roles, `key` is the directory that closes them. */
+    enum refusal_kind {
+        REFUSED_FILE,
+        REFUSED_DIRECTORY,
+        REFUSED_ROLE_KEY
+    } kind;
 };
 
 struct fs_closed {
@@ -25,7 +31,12 @@ struct fs_closed {
     size_t logged; /* so many of the first ones */
     /* What the kernel's cached modes show. A previous process may have set
      * them. */
-    enum { SHOWN_UNKNOWN, SHOWN_OPEN, SHOWN_CLOSED } shown;
+    enum shown {
+        SHOWN_UNKNOWN,
+        SHOWN_OPEN,
+        SHOWN_ROLE_KEYS_CLOSED, /* and no entries */
+        SHOWN_CLOSED
+    } shown;
 };
 
 void fs_closed_init(struct fs *fs)
@@ -56,14 +67,24 @@ void fs_assume_authentication(struct fs *fs, bool is_on)
     fs->options.assumes_auth = is_on;
 }
 
-static bool closes_entries(const struct fs *fs)
+static bool has_authentication(const struct fs *fs)
 {
     struct auth_facts facts = {.enabled = fs->options.assumes_auth};
     if (!facts.enabled && fs->options.auth != NULL) {
         auth_facts(fs->options.auth, BYTES_NONE, &facts);
     }
     /* Stock etcd cannot store the mode that would open an entry. */
-    return facts.enabled && !fs->plain && !has_opened_prefix(fs);
+    return facts.enabled && !fs->plain;
+}
+
+static bool closes_entries(const struct fs *fs)
+{
+    return has_authentication(fs) && !has_opened_prefix(fs);
+}
+
+static bool closes_role_keys(const struct fs *fs)
+{
+    return fs_options_may_close(&fs->options, false) && has_authentication(fs);
 }
 
 /* Returns the directory in the mount's root or in %root that is the key or
@@ -133,6 +154,47 @@ bool fs_closed_bars_move(const struct fs *fs, const struct fs_node *n)
             is_in_registry(fs, fs_node_key(n)));
 }
 
+/* Whether some mark of a directory would close the node. */
+static bool may_be_role_key(const struct fs_node *n)
+{
+    return !n->directory && ((n->record.given & FS_GIVEN_MODE) == 0 ||
+                             role_mark_of(&n->record) == ROLE_MARK_KEY);
+}
+
+bool fs_is_closed_role_key(const struct fs *fs, const struct fs_node *n,
+                           struct bytes key)
+{
+    if (!may_be_role_key(n) || !closes_role_keys(fs)) {
+        return false;
+    }
+    const struct role_path path = fs_role_path(fs, key);
+    return role_path_closes_file(&path, &n->record);
+}
+
+bool fs_move_opens_role_keys(const struct fs *fs, const struct fs_node *n,
+                             const struct fs_node *to)
+{
+    if (n == NULL || !closes_role_keys(fs)) {
+        return false;
+    }
+    struct role_path after = fs_role_path(fs, fs_node_key(to));
+    if (!n->directory) {
+        return fs_is_closed_role_key(fs, n, fs_node_key(n)) &&
+               !role_path_closes_file(&after, &n->record);
+    }
+    const struct role_path before = fs_role_path(fs, fs_node_key(n));
+    role_path_enter(&after, 0, &n->record);
+    /* A directory for one group is meant to open its keys to that group, and an
+     * entry of the root is closed if it has no mode. */
+    after.is_restricted = false;
+    const bool becomes_closed_entry =
+        to == fs->root && has_default_mode(fs, n) && closes_entries(fs);
+    const bool loses_choice =
+        before.mark == ROLE_MARK_CLOSED && after.mark != ROLE_MARK_CLOSED;
+    return role_path_closes(&before) && !becomes_closed_entry &&
+           (!role_path_closes(&after) || loses_choice);
+}
+
 /* --- the kernel's cached modes --- */
 
 void fs_closed_marker_changed(struct fs *fs, const struct kv_item *marker)
@@ -143,12 +205,12 @@ void fs_closed_marker_changed(struct fs *fs, const struct kv_item *marker)
         return;
     }
     record.given = 0; /* the mode that ends a registry changes its files too */
-    if (!record_is_registry(&record)) {
+    if (!record_is_registry(&record) && !closes_role_keys(fs)) {
         return;
     }
     for (struct fs_node *n = fs_node_first_below(fs, false, marker->key);
          n != NULL; n = fs_node_next_below(n, marker->key)) {
-        if (has_default_mode(fs, n)) {
+        if (may_be_role_key(n)) {
             fs_node_invalidate(fs, n);
         }
     }
@@ -159,17 +221,21 @@ void fs_closed_follow(struct fs *fs)
     if (!fs_may_cache_attributes(fs) || fs->mount_point == NULL) {
         return;
     }
-    const bool closes = closes_entries(fs);
-    if (fs->closed->shown == (closes ? SHOWN_CLOSED : SHOWN_OPEN)) {
+    const enum shown now = closes_entries(fs)       ? SHOWN_CLOSED
+                           : has_authentication(fs) ? SHOWN_ROLE_KEYS_CLOSED
+                                                    : SHOWN_OPEN;
+    if (fs->closed->shown == now) {
         return;
     }
-    const bool may_show_closed = fs->closed->shown == SHOWN_CLOSED;
-    fs->closed->shown = closes ? SHOWN_CLOSED : SHOWN_OPEN;
+    const bool may_differ =
+        now != SHOWN_OPEN || fs->closed->shown != SHOWN_UNKNOWN;
+    fs->closed->shown = now;
     for (struct omap_node *at = omap_first(&fs->nodes_by_key);
-         at != NULL && (closes || may_show_closed); at = omap_next(at)) {
+         at != NULL && may_differ; at = omap_next(at)) {
         const struct fs_node *n = container_of(at, struct fs_node, by_key);
-        if (has_default_mode(fs, n) &&
-            place_closes(fs, n, fs_node_key(n), FS_PRESENT)) {
+        if (may_be_role_key(n) ||
+            (has_default_mode(fs, n) &&
+             place_closes(fs, n, fs_node_key(n), FS_PRESENT))) {
             fs_node_invalidate(fs, n);
         }
     }
@@ -177,20 +243,35 @@ void fs_closed_follow(struct fs *fs)
 
 /* --- refusals --- */
 
-void fs_closed_note_refusal(const struct fs *fs, const struct fs_node *n)
+static void add_refusal(struct fs_closed *all, enum refusal_kind kind,
+                        struct bytes key)
 {
-    struct fs_closed *all = fs->closed;
-    if (all->count == REFUSALS_MAX || !fs_is_closed(fs, n)) {
-        return;
-    }
     for (size_t i = 0; i < all->count; i++) {
-        if (bytes_equal(buf_bytes(&all->refusals[i].key), fs_node_key(n))) {
+        if (all->refusals[i].kind == kind &&
+            bytes_equal(buf_bytes(&all->refusals[i].key), key)) {
             return;
         }
     }
-    struct refusal *r = &all->refusals[all->count++];
-    *r = (struct refusal){.is_directory = n->directory};
-    buf_append(&r->key, fs_node_key(n));
+    if (all->count < REFUSALS_MAX) {
+        struct refusal *r = &all->refusals[all->count++];
+        *r = (struct refusal){.kind = kind};
+        buf_append(&r->key, key);
+    }
+}
+
+void fs_closed_note_refusal(const struct fs *fs, const struct fs_node *n)
+{
+    const struct bytes key = fs_node_key(n);
+    if (fs_is_closed(fs, n)) {
+        add_refusal(fs->closed, n->directory ? REFUSED_DIRECTORY : REFUSED_FILE,
+                    key);
+    } else if (fs_is_closed_role_key(fs, n, key)) {
+        const size_t size = fs_role_path(fs, key).marked_size;
+        if (size > 0) { /* else its directory has been deleted */
+            add_refusal(fs->closed, REFUSED_ROLE_KEY,
+                        (struct bytes){key.data, size});
+        }
+    }
 }
 
 void fs_closed_note_getattr(fuse_req_t req, const struct fs_node *n)
@@ -203,18 +284,25 @@ void fs_closed_note_getattr(fuse_req_t req, const struct fs_node *n)
     }
 }
 
-/* Appends "KEY: chmod MODE PATH". */
+/* Appends "KEY: COMMAND PATH". */
 static void describe(const struct fs *fs, const struct refusal *r,
                      struct buf *to)
 {
+    static const char *const remedies[] = {
+        [REFUSED_FILE] = FS_CLOSED_REMEDY "644 ",
+        [REFUSED_DIRECTORY] = FS_CLOSED_REMEDY "755 ",
+        [REFUSED_ROLE_KEY] =
+            FS_ROLE_KEYS_REMEDY "-n " ROLE_KEYS_NAME " -v " ROLE_KEYS_OPEN " "};
     const struct bytes key = buf_bytes(&r->key);
+    const bool is_file = r->kind == REFUSED_FILE;
     scoped_buf path = {0}, word = {0};
     buf_printf(&path, "%s/", fs->mount_point != NULL ? fs->mount_point : ".");
-    (void)fs_path_of(buf_bytes(&fs->prefix), key, !r->is_directory, &path);
-    buf_puts(&path, r->is_directory ? "/" : "");
+    (void)fs_path_of(buf_bytes(&fs->prefix), key, is_file, &path);
+    buf_puts(&path,
+             is_file || bytes_equal(key, buf_bytes(&fs->prefix)) ? "" : "/");
     quote_shell_word(&word, buf_text(&path));
     quote_put(to, key, QUOTE_LINE);
-    buf_printf(to, FS_CLOSED_REMEDY "%s ", r->is_directory ? "755" : "644");
+    buf_puts(to, remedies[r->kind]);
     quote_put(to, buf_bytes(&word), QUOTE_LINE);
 }
 
@@ -231,9 +319,13 @@ bool fs_take_closed_refusal(struct fs *fs, struct buf *to)
 static bool is_still_closed(const struct fs *fs, const struct refusal *r)
 {
     struct kv_item item;
-    struct fs_node n = {.directory = r->is_directory};
+    struct fs_node n = {.directory = r->kind != REFUSED_FILE};
     if (!kv_peek(fs->kv, buf_bytes(&r->key), &item)) {
         return false;
+    }
+    if (r->kind == REFUSED_ROLE_KEY) {
+        const struct role_path path = fs_role_path(fs, buf_bytes(&r->key));
+        return closes_role_keys(fs) && role_path_closes(&path);
     }
     fs_record_of_item(&item, &n.record);
     return fs_is_closed_at(fs, &n, buf_bytes(&r->key), FS_PRESENT);

@@ -14,6 +14,8 @@ from harness.member import standalone
 from harness.tap import expect, expect_equal, test
 
 ROOT = ("--user", "root:secret")
+APP = ("--user", "app:x")
+ROLE_KEYS = "user.keelfs.role_keys"
 
 
 class ClosedDirectories:
@@ -37,9 +39,16 @@ class ClosedDirectories:
             self.run(*words.split())
         self.login = ROOT
 
-    def put(self, *keys, flags=()):
+    def add_role(self, name, *prefixes, access="readwrite"):
+        for words in ("role add %s", "user add %s:x"):
+            self.run(*(words % name).split())
+        self.run("user", "grant-role", name, name)
+        for prefix in prefixes:
+            self.run("role", "grant-permission", name, access, prefix, "--prefix")
+
+    def put(self, *keys, flags=(), login=None):
         for key in keys:
-            self.run("put", key, "value", *flags)
+            self.run("put", key, "value", *flags, login=login)
 
     def lease(self):
         return "--lease", self.run("lease", "grant", "3600").split()[1]
@@ -330,6 +339,93 @@ def a_confined_render_keeps_the_leased_keys_that_may_be_public(base):
         file.chmod(0o644)
         s.run(*render, login=("--user", "lb:x"))
         expect_equal((mode(file), file.read_text()), (0o644, "new\nold\n"), "a public file")
+
+
+def readable(root, *names):
+    return [name for name in names if may_read(root + name)]
+
+
+@test(limit=180)
+def a_mode_opens_no_key_of_a_role(base):
+    with site_of(base) as s:
+        s.add_role("app", "/app/", "/found/")
+        s.add_role("blind", "/app/", access="write")
+        os.mkdir(s.root + "/app")
+        for name in ("/app/file", "/app/template"):
+            calls.put(s.root + name, b"text")
+            os.chmod(s.root + name, 0o644)
+        s.put("/app/roots", "/app/placeholder")
+        s.put("/app/db/password", "/app/template", "/app/placeholder", "/found/key", login=APP)
+        s.put("/app/blind", login=("--user", "blind:x"))
+        s.register("/app/registered", APP)
+        os.chmod(s.root + "/found", 0o755)  # as `cp -a` does
+        os.utime(s.root + "/app/db/password")
+        secrets = "/app/db/password", "/app/template", "/app/placeholder", "/app/blind", "/found/key"
+        public = ["/app/file", "/app/roots", "/app/registered"]
+        roots = [s.root, s.mount("cached", ",consistency=serializable"), s.mount("noopen", ",noopen")]
+        past = "%s/.keelfs/at/%d" % (s.root, calls.revision(s.root))
+        for root in roots + [past]:
+            expect_equal(readable(root, *secrets, *public), public, root)
+            expect_equal([mode(root + name) for name in secrets[:2]], [0o600, 0o640], root)
+        expect_equal(readable(s.mount("confined", ",prefix=/app/"), "/db/password", "/file"), ["/file"])
+        line = "/app/: setfattr -n %s -v open %s/app/\n" % (ROLE_KEYS, s.root)
+        tap.wait_until(lambda: line in s.server.output(), 30, "the line in the log")
+        expect(("refused: " + line).encode() in calls.read(s.root + "/.keelfs/status"), "the status lacks the directory")
+        file = pathlib.Path(base + "/rendered")
+        for prefix in ("/", "/app/", "/app/db/"):
+            file.write_text("")
+            file.chmod(0o644)
+            said = s.run("render", prefix, "--to", str(file), "--each", "{value}", "--once", status=1)
+            expect(ROLE_KEYS in said, "no remedy in " + said)
+
+        expect_equal(errno_of(os.setxattr, s.root + "/app", ROLE_KEYS, b"yes"), "EINVAL")
+        expect_equal((os.getxattr(s.root + "/app", ROLE_KEYS), s.run("closed", "--exposed")), (b"closed", ""))
+        os.setxattr(s.root + "/app", ROLE_KEYS, b"open")
+        for root in roots:
+            tap.wait_until(lambda: readable(root, *secrets) == list(secrets[:-1]), 30, "the opened keys on " + root)
+        s.run("render", "/app/", "--to", str(file), "--each", "{value}", "--once")
+        expect(b"refused: /app/" not in calls.read(s.root + "/.keelfs/status"), "the status names an open directory")
+        expect_equal(s.run("closed", "--exposed"), "/app/\n")
+        subprocess.run(["cp", "-a", s.root + "/app/.", s.root + "/found"], check=True)
+        expect(not may_read(s.root + "/found/key"), "cp -a has opened a directory")
+        os.setxattr(s.root + "/app", ROLE_KEYS, b"closed")
+        for root in roots:
+            tap.wait_until(lambda: readable(root, *secrets) == [], 30, "the closed keys on " + root)
+
+
+@test(limit=120)
+def no_move_or_removal_opens_a_key_of_a_role(base):
+    with site_of(base) as s:
+        s.add_role("app", "/")
+        for name in ("/app", "/open", "/group"):
+            os.mkdir(s.root + name)
+        os.setxattr(s.root + "/open", ROLE_KEYS, b"open")
+        os.chown(s.root + "/group", 0, 65534)
+        os.chmod(s.root + "/group", 0o750)
+        s.put("/app/key", "/app/db/key", "/group/db/key", login=APP)
+        s.put("/app/roots")
+        expect(may_read(s.root + "/group/db/key"), "the group cannot read its key")
+        past = "%s/.keelfs/at/%d" % (s.root, calls.revision(s.root))
+        for call, name in ((os.rename, "/app"), (os.rename, "/app/db"), (os.rename, "/app/key"), (os.link, "/app/key")):
+            expect_equal(errno_of(call, s.root + name, s.root + "/open/moved"), "EXDEV", name)
+        os.rename(s.root + "/app/key", s.root + "/app/db/renamed")
+        os.rename(s.root + "/app", s.root + "/new")
+        expect_equal(readable(s.root, "/new/db/key", "/new/db/renamed", "/new/roots"), ["/new/roots"])
+        expect_equal(readable(past, "/app/key", "/app/db/key"), [])
+        expect_equal(s.run("closed", "--exposed"), "/open/\n")
+
+
+@test(limit=120)
+def a_roles_transaction_has_its_own_result_and_limits(base):
+    with site_of(base) as s:
+        s.add_role("app", "/app/")
+        os.mkdir(s.root + "/app")
+        text = 'create("/app/key") = "0"\n\nput /app/key first\n\nget /app/key\n\n'
+        for result in ("SUCCESS\n\nOK\n", "FAILURE\n\n/app/key\nfirst\n"):
+            expect_equal(s.run("txn", login=APP, input=text), result)
+        s.run("txn", login=APP, input="\n" + "".join("put /app/%d value\n" % i for i in range(128)) + "\n\n")
+        expect_equal(s.run("put", "/app/key", "second", "--prev-kv", login=APP), "OK\n/app/key\nfirst\n")
+        expect_equal(readable(s.root, "/app/key", "/app/0", "/app/127"), [])
 
 
 if __name__ == "__main__":
