@@ -9,6 +9,7 @@
 #include "cmd/ctl/message.h"
 #include "cmd/deploy/tree.h"
 #include "lib/base/file.h"
+#include "lib/base/mount_table.h"
 #include "lib/base/plural.h"
 #include "lib/kv/accounts.h"
 
@@ -118,8 +119,8 @@ static void read_commit(const char *source, struct buf *to)
         "git", "-C", real, "log", "-1", "--no-show-signature", "--format=%h %s",
         NULL};
     struct stat s;
-    if (realpath(source, real) == NULL || tree_is_on_keelfs(real, mount) ||
-        stat(real, &s) != 0) {
+    if (realpath(source, real) == NULL ||
+        mount_table_is_on_keelfs(real, mount) || stat(real, &s) != 0) {
         return;
     }
     if (!S_ISDIR(s.st_mode)) {

@@ -10,7 +10,6 @@
 #include "cmd/common/editor_files.h"
 #include "lib/base/dir.h"
 #include "lib/base/file.h"
-#include "lib/base/mount_table.h"
 #include "lib/base/safe_path.h"
 
 #define READ_FLAGS (O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC)
@@ -310,10 +309,4 @@ bool tree_has(int top, const char *path)
         (void)close(at);
     }
     return has;
-}
-
-bool tree_is_on_keelfs(const char *path, char ret_mount[PATH_MAX])
-{
-    struct stat s;
-    return stat(path, &s) == 0 && mount_table_find_keelfs(s.st_dev, ret_mount);
 }

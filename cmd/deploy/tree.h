@@ -44,8 +44,5 @@ bool tree_has(int top, const char *path);
 /* Opens the directory that holds a relative path, with O_PATH. Returns -1 and
  * sets errno on failure. */
 int tree_open_parent(int top, const char *path);
-/* Returns true if the path is on a keelfs mount. ret_mount is then the mount
- * point, or "" if only subdirectories of that mount are bind-mounted here. */
-bool tree_is_on_keelfs(const char *path, char ret_mount[PATH_MAX]);
 
 #endif

@@ -2,6 +2,7 @@
 
 #include <fnmatch.h>
 
+#include "lib/base/file.h"
 #include "lib/base/safe_path.h"
 #include "lib/base/text.h"
 
@@ -226,6 +227,16 @@ void search_explain(const char *name, struct buf *to)
     scoped_buf id = {0}, candidates = {0};
     buf_printf(&id, "%s.service", name);
     const struct unit *unit = unit_read_one(&arena, buf_text(&id));
+    /* `systemctl unmask` only removes a link in one of these directories. */
+    const bool may_unmask = file_exists("/etc/systemd/system", buf_text(&id)) ||
+                            file_exists("/run/systemd/system", buf_text(&id));
+    if (unit != NULL && unit->load == LOAD_MASKED && !may_unmask) {
+        buf_printf(to,
+                   "%s is no daemon, and its package has masked %s: name a "
+                   "service from 'systemctl list-units --type=service'",
+                   name, buf_text(&id));
+        return;
+    }
     if (unit != NULL && unit->load == LOAD_MASKED) {
         buf_printf(to, "%s is masked: first run 'systemctl unmask %s'",
                    buf_text(&id), name);

@@ -131,7 +131,8 @@ static void print_enabling(const char *share, const char *when)
              strchr(share, '@') + 1, when);
     ctl_note("  systemctl enable --now %s", buf_text(&word));
     ctl_note("If the cluster lacks the directory, that gives all machines this "
-             "one's files.");
+             "one's files. If a restored cluster has other files, the share "
+             "changes nothing, and 'keelfs status' says how to choose.");
 }
 
 /* --- leaving --- */

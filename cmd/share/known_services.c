@@ -49,7 +49,7 @@ struct known_service known_service_of(struct arena *arena,
                                       const struct buf *units)
 {
     struct known_service known = {.reloads = units->size > 0};
-    scoped_buf checks = {0}, patterns = {0};
+    scoped_buf checks = {0}, patterns = {0}, keywords = {0};
     registry_each (unit, units) {
         scoped_buf row = {0};
         const bool has_row = read_row(unit, &row);
@@ -63,8 +63,12 @@ struct known_service known_service_of(struct arena *arena,
         if (!fields_has(&row, "IGNORE", "")) {
             unit_list_add(&patterns, fields_get(&row, "IGNORE"));
         }
+        if (!fields_has(&row, "OWN_LINES", "")) {
+            unit_list_add(&keywords, fields_get(&row, "OWN_LINES"));
+        }
     }
     known.check = join(arena, &checks, "(", " && ", ")");
     known.ignore = join(arena, &patterns, "", " ", "");
+    known.own_lines = join(arena, &keywords, "", " ", "");
     return known;
 }

@@ -7,10 +7,11 @@
 
 /* What the rows say about some units together. The texts are the arena's. */
 struct known_service {
-    const char *check;  /* all of their checks, or "" */
-    const char *ignore; /* patterns, separated by spaces */
-    bool needs_restart; /* a row says so */
-    bool reloads;       /* each has a row that says that a reload suffices */
+    const char *check;     /* all of their checks, or "" */
+    const char *ignore;    /* patterns, separated by spaces */
+    const char *own_lines; /* their first words, separated by spaces */
+    bool needs_restart;    /* a row says so */
+    bool reloads;          /* each has a row that says that a reload suffices */
     bool keeps_own_writes;
 };
 

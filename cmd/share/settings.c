@@ -51,6 +51,12 @@ const char *share_departure(const char *name, char ret[PATH_MAX])
     return ret;
 }
 
+bool share_has_departed(const char *name)
+{
+    char path[PATH_MAX];
+    return access(share_departure(name, path), F_OK) == 0;
+}
+
 const char *share_variable(const char *base, size_t root,
                            char ret[VARIABLE_SIZE])
 {
@@ -99,6 +105,7 @@ static void add_known(struct arena *arena, const struct buf *variables,
     if (fields_has(variables, "OWN_WRITES", "")) {
         s->keeps_own_writes = known.keeps_own_writes;
     }
+    s->own_lines = s->keeps_own_writes ? known.own_lines : "";
 }
 
 struct share_settings share_settings_of(struct arena *arena, const char *name,
@@ -206,6 +213,8 @@ void share_drop_in_change(struct buf *text, const struct buf *variables)
     if (text->size == 0) {
         buf_puts(text, "# Change these settings with 'keelfs share'.\n"
                        "[Service]\n");
+    } else if (text->data[text->size - 1] != '\n') {
+        buf_append_byte(text, '\n');
     }
     registry_each (assignment, variables) {
         scoped_buf start = {0}, changed = {0};

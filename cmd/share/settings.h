@@ -28,6 +28,7 @@ struct share_settings {
     bool has_trial; /* one machine tries a change first */
     /* What the daemon itself writes stays on this machine. */
     bool keeps_own_writes;
+    const char *own_lines; /* see own_writes_join(); may be "" */
 };
 
 /* Returns $KEELFS_ROOT, which precedes the paths of a share's own files, or "".
@@ -37,6 +38,7 @@ const char *share_machine_root(void);
 /* Returns the file by which `keelfs leave` records that it has disabled the
  * share (cmd/local/departure.h). */
 const char *share_departure(const char *name, char ret[PATH_MAX]);
+bool share_has_departed(const char *name);
 
 #define VARIABLE_SIZE 16
 /* Returns the name of a root's variable. `base` is DIRECTORY or SOURCE. */

@@ -32,6 +32,10 @@
  *   copies    the directory in which that request has saved files */
 #define SHARE_DETAILS "details"
 
+/* The end of the output of the last check that has failed. Only root may read
+ * it. */
+#define SHARE_CHECK_OUTPUT "check-output"
+
 /* The share reads and removes these two files. The first is a request: a word
  * and an ID, as in "reset 123". The second says that dpkg has run. */
 #define SHARE_REQUEST  "order"

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <sys/sysmacros.h>
 
 #include "lib/base/must.h"
@@ -147,4 +148,10 @@ bool mount_table_find_bind(const char *point, char ret_mount[PATH_MAX])
     }
     table_close(&t);
     return found;
+}
+
+bool mount_table_is_on_keelfs(const char *path, char ret_mount[PATH_MAX])
+{
+    struct stat s;
+    return stat(path, &s) == 0 && mount_table_find_keelfs(s.st_dev, ret_mount);
 }

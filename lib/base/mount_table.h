@@ -34,6 +34,8 @@ bool mount_table_find_path(const char *path, char ret_mount[PATH_MAX],
 /* Returns true if the device is a keelfs mount. ret_mount is then the mount
  * point, or "" if only subdirectories of that mount are bind-mounted here. */
 bool mount_table_find_keelfs(dev_t device, char ret_mount[PATH_MAX]);
+/* The same for the device of an existing path. */
+bool mount_table_is_on_keelfs(const char *path, char ret_mount[PATH_MAX]);
 
 /* Returns true if the keelfs mount at `point`, or a part of it, is also mounted
  * elsewhere, and sets ret_mount to one such mount point. */

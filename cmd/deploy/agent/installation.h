@@ -5,8 +5,8 @@
 #define CMD_DEPLOY_AGENT_INSTALLATION_H
 
 #include "admin/deploy/records.h"
-#include "cmd/deploy/agent/agent_settings.h"
 #include "cmd/deploy/release.h"
+#include "cmd/local/agent_settings.h"
 
 /* Why the machine installs a release: to test it during a deployment, or to
  * catch up with the last successful deployment. */

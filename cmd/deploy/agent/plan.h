@@ -3,8 +3,8 @@
 #ifndef CMD_DEPLOY_AGENT_PLAN_H
 #define CMD_DEPLOY_AGENT_PLAN_H
 
-#include "cmd/deploy/agent/agent_settings.h"
 #include "cmd/deploy/agent/journal.h"
+#include "cmd/local/agent_settings.h"
 
 struct plan {
     const struct agent_settings *settings;

@@ -3,7 +3,10 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "cmd/ctl/message.h"
 #include "cmd/ctl/unified_diff.h"
+#include "cmd/local/daemon_units.h"
+#include "cmd/share/local/reserved.h"
 #include "cmd/share/owners/owners_walk.h"
 #include "cmd/share/rules/path_rules.h"
 #include "lib/base/quote.h"
@@ -52,6 +55,50 @@ size_t differences_list(struct ledger *l, size_t root, const struct facts *f)
         (void)printf("  and %zu more\n", count - LISTED_MAX);
     }
     return count;
+}
+
+/* Compares the disk with the last shared versions that the ledger knows. */
+static enum status read_offline(struct runner *r, struct fault *reterr)
+{
+    struct ledger *l = &r->world.ledger;
+    names_split(r->settings.ignore, &l->ignore);
+    enum status st =
+        records_read_ledger(&r->records, RECORDS_LEDGER, &r->arena, l, reterr);
+    for (size_t i = 0; i < l->roots_count; i++) {
+        reserved_add_patterns(l->roots[i].local, &l->ignore);
+    }
+    if (st == ST_OK && !r->world.read_local(&r->world)) {
+        st = fault_set(reterr, r->failure, "%s", r->why.text);
+    }
+    return st;
+}
+
+void differences_name_edits(const struct share_settings *s, uint32_t roots)
+{
+    static struct runner runner;
+    struct ledger *l = &runner.world.ledger;
+    struct fault why;
+    runner_init(&runner, s);
+    if (read_offline(&runner, &why) != ST_OK) {
+        ctl_warn("this machine may have edits that the cluster lacks: %s",
+                 why.text);
+        roots = 0;
+    }
+    paths_observe(l);
+    ledger_each(p, l)
+    {
+        scoped_buf path = {0}, shown = {0};
+        if ((roots >> key_root(p->key) & 1) != 0 && path_has_edit(p) &&
+            !entry_equal(&p->local, &p->shared)) {
+            ledger_put_path(l, p->key, false, &path);
+            quote_put(&shown, buf_bytes(&path), QUOTE_LINE);
+            ctl_warn("the %s of %s was not published, and stays only on this "
+                     "machine",
+                     p->local.kind == ENTRY_NONE ? "removal" : "edit",
+                     buf_text(&shown));
+        }
+    }
+    runner_fini(&runner);
 }
 
 struct shown {

@@ -11,5 +11,8 @@ size_t differences_list(struct ledger *l, size_t root, const struct facts *f);
 void differences_print(struct runner *r, const char *key,
                        const struct entry *from, const struct entry *to,
                        bool is_to_shared);
+/* Warns of each edit that the cluster lacks. `roots` has a bit for each root to
+ * look at. It needs neither the mount nor a running share. */
+void differences_name_edits(const struct share_settings *s, uint32_t roots);
 
 #endif

@@ -7,8 +7,10 @@
 #include "cmd/ctl/message.h"
 #include "cmd/local/local_machine.h"
 #include "cmd/local/units.h"
+#include "cmd/share/command/agent_check.h"
 #include "cmd/share/daemons.h"
 #include "cmd/share/local/packages.h"
+#include "cmd/share/local/reserved.h"
 #include "cmd/share/local/roots.h"
 #include "cmd/share/unit/bind_mount.h"
 #include "lib/base/path.h"
@@ -117,6 +119,37 @@ const char *existing_overlap(struct arena *arena, const char *name,
         }
     }
     return NULL;
+}
+
+/* Most machines with an agent have never had a share, and need not ask systemd.
+ */
+enum status shares_check_agent(const struct agent_settings *agent,
+                               struct fault *reterr)
+{
+    scoped_arena arena = {0};
+    char real[PATH_MAX];
+    struct machine m;
+    machine_open(&m);
+    if (!m.has_systemd || !file_exists(m.root, SHARE_RECORDS_DIR)) {
+        return ST_OK;
+    }
+    const struct shares shares = find_all(&arena);
+    for (size_t i = 0; i < shares.count; i++) {
+        const struct share_settings *s = &shares.all[i];
+        for (size_t k = 0; k < s->roots_count; k++) {
+            if (roots_resolve_local(s->roots[k].local, real, NULL) == ST_OK &&
+                reserved_by_agent(s, real, agent)) {
+                return fault_set(
+                    reterr, ST_EXISTS,
+                    "cannot deploy to %s, because this machine shares %s: run "
+                    "'keelfs share --stop %s', or let the outer path leave the "
+                    "inner one out, with the share's --ignore or the agent's "
+                    "--keep",
+                    agent->directory, s->roots[k].local, s->name);
+            }
+        }
+    }
+    return ST_OK;
 }
 
 static void put_flags(const struct share_settings *s, struct buf *to)

@@ -21,6 +21,8 @@ void share_plan_fini(struct share_plan *p)
     buf_fini(&p->variables);
     buf_fini(&p->local);
     buf_fini(&p->unshared);
+    buf_fini(&p->installed);
+    buf_fini(&p->former_ledger);
     runner_fini(&p->runner);
     arena_fini(&p->arena);
 }
@@ -62,6 +64,8 @@ static void check_roots(struct share_plan *p)
                      path, other, other);
         }
     }
+    buf_append(&p->installed, buf_bytes(&real.ignore));
+    ledger_fini(&real);
 }
 
 static void print_list(const char *title, const struct buf *list)
@@ -123,6 +127,7 @@ static void describe(struct share_plan *p)
         }
     }
     names_split(s->ignore, &local);
+    buf_append(&local, buf_bytes(&p->installed));
     registry_each (path, &p->local) {
         if (!is_shared(s, path)) {
             unit_list_add(&local, path);
@@ -149,11 +154,26 @@ static void show_progress(void *source)
     progress_moved(NULL, ((const struct source *)source)->changes, 0);
 }
 
-static struct records scratch_records;
-
-static void remove_scratch_records(void)
+/* Without its former ledger, the unit would replace the files that the user has
+ * just refused to give up. */
+void share_plan_drop_records(const struct share_plan *p)
 {
-    records_forget(&scratch_records);
+    const struct records *records = &p->runner.records;
+    struct fault why;
+    records_forget(records);
+    if (p->former_ledger.size > 0 &&
+        (records_create(records, &why) != ST_OK ||
+         file_write(records->directory, RECORDS_LEDGER, 0600,
+                    buf_bytes(&p->former_ledger), &why) != ST_OK)) {
+        ctl_warn("%s", why.text);
+    }
+}
+
+static const struct share_plan *unfinished;
+
+static void drop_unfinished_records(void)
+{
+    share_plan_drop_records(unfinished);
 }
 
 /* The records of a share that was disabled by hand are out of date. */
@@ -165,9 +185,13 @@ static void read_sides(struct share_plan *p)
     r->source.on_path = show_progress;
     r->source.arg = &r->source;
     if (!p->existed) {
-        scratch_records = r->records;
-        remove_scratch_records();
-        ctl_on_failure(remove_scratch_records);
+        if (share_has_departed(p->settings.name)) {
+            (void)!records_read(&r->records, RECORDS_LEDGER, &p->former_ledger,
+                                NULL);
+        }
+        records_forget(&r->records);
+        unfinished = p;
+        ctl_on_failure(drop_unfinished_records);
     }
     enum status st = runner_open(r, &why);
     progress_begin("reading", "files");
@@ -280,6 +304,10 @@ static void ask_about_differences(struct share_plan *p, const struct args *a)
     if (p->differences > 0) {
         (void)printf("They are saved before they are replaced. To keep one as "
                      "this machine's own, add --ignore NAME.\n");
+        if (p->settings.own_lines[0] != '\0') {
+            (void)printf("This machine keeps its lines that begin with: %s\n",
+                         p->settings.own_lines);
+        }
         ask(a, "Take the shared files, and restart the service if it runs?");
     }
 }

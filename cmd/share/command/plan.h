@@ -18,6 +18,8 @@ struct share_plan {
     /* Lists of the service's paths that are not shared, and of those among them
      * that the other machines do not share. */
     struct buf local, unshared;
+    struct buf installed;     /* patterns for keelfs's own files in the roots */
+    struct buf former_ledger; /* from before `keelfs leave`; may be empty */
 
     struct runner runner; /* it has read both sides */
     /* A bit for each root that is to be copied into the cluster, and for each
@@ -33,6 +35,8 @@ struct share_plan {
 void share_plan_make(struct share_plan *p, const struct args *a,
                      const char *name);
 void share_plan_fini(struct share_plan *p);
+/* Removes the records of a new share that is not set up after all. */
+void share_plan_drop_records(const struct share_plan *p);
 
 /* Ends the process unless the mount works within a few seconds. */
 void share_plan_await_mount(const char *mount);

@@ -13,23 +13,47 @@
 #include "cmd/share/owners/owners.h"
 #include "cmd/share/state.h"
 #include "lib/base/file.h"
+#include "lib/base/quote.h"
 #include "lib/base/text.h"
 
 #define POLL_MS    100
 #define TIMEOUT_NS (600 * SECOND_NS)
 #define FINISH_NS  (30 * SECOND_NS)
 
+/* Returns false if no check has failed on this machine. */
+static bool print_check_output(const struct share_settings *s)
+{
+    char dir[PATH_MAX];
+    scoped_buf output = {0}, shown = {0};
+    const bool has_failed =
+        file_read(share_run_dir(share_machine_root(), s->name, dir),
+                  SHARE_CHECK_OUTPUT, &output, NULL) == ST_OK;
+    quote_put(&shown, buf_bytes(&output), QUOTE_LINES);
+    (void)fputs(buf_text(&shown), stderr);
+    return has_failed;
+}
+
 static enum status explain(const struct share_settings *s,
+                           enum share_request request,
                            const struct buf *details, struct fault *reterr)
 {
     scoped_arena arena = {0};
     char *rest = arena_text(&arena, bytes_of(fields_get(details, "findings")));
     struct owners_finding first;
-    return owners_next_finding(&rest, &first)
-               ? fault_set(reterr, ST_INVALID, "%s", first.problem)
-               : fault_set(reterr, ST_INVALID,
-                           "the files still differ: see 'journalctl -u %s'",
-                           s->share);
+    if (!owners_next_finding(&rest, &first)) {
+        return fault_set(reterr, ST_INVALID,
+                         "the files still differ: see 'journalctl -u %s'",
+                         s->share);
+    }
+    const bool blames_check =
+        strstr(first.problem, outcome_text(OUTCOME_CHECK_FAILED)) != NULL;
+    if (blames_check && print_check_output(s) && request == REQUEST_NONE) {
+        return fault_set(reterr, ST_INVALID,
+                         "the shared files fail the check on this machine: add "
+                         "what they need here, such as a module or a "
+                         "certificate, or correct them on another machine");
+    }
+    return fault_set(reterr, ST_INVALID, "%s", first.problem);
 }
 
 /* A restart of the share forgets the request. */
@@ -62,10 +86,10 @@ static enum status await_request(const struct share_settings *s, const char *id,
 
 static enum status send_and_wait(const struct share_settings *s,
                                  enum share_request request, int64_t timeout_ns,
-                                 struct fault *reterr)
+                                 struct buf *details, struct fault *reterr)
 {
     static const char *const words[] = REQUEST_WORDS;
-    scoped_buf id = {0}, text = {0}, details = {0};
+    scoped_buf id = {0}, text = {0};
     buf_printf(&id, "%d-%" PRId64, getpid(), job_now_ns());
     buf_printf(&text, "%s %s", words[request], buf_text(&id));
     enum status st =
@@ -73,29 +97,33 @@ static enum status send_and_wait(const struct share_settings *s,
     (void)fflush(stdout);
     progress_begin("waiting for the service", NULL);
     st = st == ST_OK
-             ? await_request(s, buf_text(&id), timeout_ns, &details, reterr)
+             ? await_request(s, buf_text(&id), timeout_ns, details, reterr)
              : st;
     progress_end();
-    if (st == ST_OK && !fields_has(&details, "copies", "")) {
-        (void)printf("The files that differed are saved in %s.\n",
-                     fields_get(&details, "copies"));
-    }
-    return st == ST_OK && fields_has(&details, "differs", "yes")
-               ? explain(s, &details, reterr)
-               : st;
+    return st;
 }
 
 enum status requests_send(const struct share_settings *s,
                           enum share_request request, struct fault *reterr)
 {
-    return send_and_wait(s, request, TIMEOUT_NS, reterr);
+    scoped_buf details = {0};
+    const enum status st =
+        send_and_wait(s, request, TIMEOUT_NS, &details, reterr);
+    if (st == ST_OK && !fields_has(&details, "copies", "")) {
+        (void)printf("The files that differed are saved in %s.\n",
+                     fields_get(&details, "copies"));
+    }
+    return st == ST_OK && fields_has(&details, "differs", "yes")
+               ? explain(s, request, &details, reterr)
+               : st;
 }
 
 void requests_let_finish(const struct share_settings *s)
 {
+    scoped_buf details = {0};
     struct fault unused;
     if (source_is_reachable(s->mount)) {
-        (void)send_and_wait(s, REQUEST_NONE, FINISH_NS, &unused);
+        (void)send_and_wait(s, REQUEST_NONE, FINISH_NS, &details, &unused);
     }
 }
 
@@ -199,6 +227,7 @@ void requests_resolve(const struct share_settings *s,
         request == REQUEST_RESET ? runner.world.decision.lacks_shared_version
                                  : runner.world.decision.counts[PATH_STUCK] > 0;
     runner_fini(&runner);
+    machine_delete(dir, SHARE_CHECK_OUTPUT); /* it is about earlier files */
     if (requests_send(s, request, &why) != ST_OK) {
         ctl_fail(CTL_ERROR, "%s", why.text);
     }

@@ -9,6 +9,7 @@
 #include "cmd/local/local_machine.h"
 #include "cmd/local/service_search.h"
 #include "cmd/share/cluster/seeding.h"
+#include "cmd/share/command/differences.h"
 #include "cmd/share/command/existing.h"
 #include "cmd/share/command/plan.h"
 #include "cmd/share/command/requests.h"
@@ -223,7 +224,7 @@ static void take_back(const struct setup *u)
     if (!p->existed && u->has_restarted) {
         (void)existing_remove(s->name);
     } else if (!p->existed) {
-        records_forget(&p->runner.records);
+        share_plan_drop_records(p);
     }
     if (u->has_restarted && (p->existed || u->old_drop_in.size > 0)) {
         share_drop_in_write(s->name, buf_bytes(&u->old_drop_in));
@@ -368,18 +369,45 @@ static bool drop_roots(const struct args *a, const struct share_settings *s)
     return true;
 }
 
+/* Stops a share for good that `keelfs leave` has only disabled. */
+static void forget_departed(const char *name)
+{
+    char path[PATH_MAX];
+    if (!existing_remove(name) || unlink(share_departure(name, path)) != 0) {
+        ctl_fail(CTL_ERROR, "cannot remove the settings of keelfs-share@%s",
+                 name);
+    }
+}
+
+/* Returns a bit for each root that --stop ends. */
+static uint32_t stopped_roots(const struct args *a,
+                              const struct share_settings *s)
+{
+    uint32_t roots = 0;
+    for (size_t i = 0; i < s->roots_count; i++) {
+        const bool ends =
+            !args_given(a, "directory") || is_named(a, s->roots[i].local);
+        roots |= (uint32_t)ends << i;
+    }
+    return roots;
+}
+
 static void stop(const struct args *a, const char *name)
 {
     scoped_arena arena = {0};
     scoped_buf roots = {0};
     struct share_settings s;
     if (!find_share(&arena, name, &s)) {
+        if (share_has_departed(name)) {
+            forget_departed(name);
+        }
         ctl_note("This machine does not share %s.", name);
         return;
     }
     if (is_running(&s)) {
         requests_let_finish(&s);
     }
+    differences_name_edits(&s, stopped_roots(a, &s));
     if (args_given(a, "directory") && drop_roots(a, &s)) {
         (void)printf("This machine keeps those files, and shares only the "
                      "other paths of %s.\n",

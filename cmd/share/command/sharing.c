@@ -39,12 +39,6 @@ static void take_back(const char *name)
     }
 }
 
-static bool is_leaving(const struct share_settings *s)
-{
-    char path[PATH_MAX];
-    return access(share_departure(s->name, path), F_OK) == 0;
-}
-
 /* --- the unit --- */
 
 /* A restart keeps the record of the daemons that a change has ended. */
@@ -72,6 +66,7 @@ static enum status check_roots(const struct runner *r, struct arena *arena,
 {
     struct ledger l = {0};
     const enum status st = roots_find_local(&r->settings, arena, &l, reterr);
+    buf_fini(&l.ignore);
     for (size_t i = 0;
          st == ST_OK && !records_exist(&r->records) && i < l.roots_count; i++) {
         const char *other =
@@ -115,11 +110,12 @@ static void withdraw(const struct share_settings *s)
     }
 }
 
+/* The ledger outlasts `keelfs leave`, for rules_note_return(). */
 static int stop(const char *name)
 {
     scoped_arena arena = {0};
     const struct share_settings s = read_settings(&arena, name);
-    const bool has_ended = is_leaving(&s) || !share_is_enabled(&s);
+    const bool has_ended = share_has_departed(name) || !share_is_enabled(&s);
     struct fault why;
     take_back(name);
     /* Otherwise the service keeps the bind mount until the next start. */
@@ -130,12 +126,6 @@ static int stop(const char *name)
     }
     if (has_ended) {
         withdraw(&s);
-    }
-    if (is_leaving(&s)) {
-        struct records records;
-        records_init(&records, name);
-        records_forget(&records);
-        packages_remove_hooks();
     }
     return 0;
 }

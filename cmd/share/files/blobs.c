@@ -107,3 +107,16 @@ bool blobs_merge(void *blobs, struct merge_input in, struct entry *ret)
                        &merged) &&
            blobs_put(blobs, buf_bytes(&merged), ret) == 0;
 }
+
+bool blobs_copy_lines(void *blobs, const char *keywords,
+                      const struct entry *from, const struct entry *into,
+                      struct entry *ret)
+{
+    scoped_buf source = {0}, target = {0}, result = {0};
+    *ret = *into;
+    return (from->kind == ENTRY_NONE || blobs_get(blobs, from, &source) == 0) &&
+           blobs_get(blobs, into, &target) == 0 &&
+           merge_copy_lines(keywords, buf_bytes(&source), buf_bytes(&target),
+                            &result) &&
+           blobs_put(blobs, buf_bytes(&result), ret) == 0;
+}

@@ -22,5 +22,9 @@ void blobs_collect(const struct blobs *b, const struct ledger *l);
 
 /* For facts.merge. The argument is a struct blobs. */
 bool blobs_merge(void *blobs, struct merge_input in, struct entry *ret);
+/* For facts.copy_lines, likewise. */
+bool blobs_copy_lines(void *blobs, const char *keywords,
+                      const struct entry *from, const struct entry *into,
+                      struct entry *ret);
 
 #endif

@@ -91,6 +91,7 @@ enum status roots_find_local(const struct share_settings *s,
         st = roots_resolve_local(s->roots[i].local, real, reterr);
         if (st == ST_OK) {
             ret->roots[i].local = arena_text(arena, bytes_of(real));
+            reserved_add_patterns(real, &ret->ignore);
             st = reserved_check(s, i, real, reterr);
         }
         st = st == ST_OK ? check_distinct(ret, i, false, reterr) : st;

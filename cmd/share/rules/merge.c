@@ -2,6 +2,7 @@
 
 #include <ctype.h>
 #include <stdlib.h>
+#include <strings.h>
 
 #include "cmd/share/rules/line_syntax.h"
 #include "lib/base/arena.h"
@@ -61,13 +62,18 @@ static struct line take_line(struct bytes *text)
     return line;
 }
 
+static bool has_nul(struct bytes text)
+{
+    return text.size > 0 && memchr(text.data, '\0', text.size) != NULL;
+}
+
 /* Returns false for what is never merged. */
 static bool read_text(struct arena *arena, struct bytes data, struct text *ret)
 {
     scoped_buf normalized = {0};
     struct line *all = NULL;
     size_t count = 0, capacity = 0, breaks[BREAK_CRLF + 1] = {0};
-    if (data.size > 0 && memchr(data.data, '\0', data.size) != NULL) {
+    if (has_nul(data)) {
         return false;
     }
     while (data.size > 0) {
@@ -372,5 +378,56 @@ bool merge_texts(struct merge_texts in, struct buf *to)
     if (!lacks_last_break) {
         put_pending_break(&out);
     }
+    return true;
+}
+
+/* --- copying single lines --- */
+
+static bool begins_with_any(struct line line, const char *keywords)
+{
+    const struct bytes word = line_keyword(line.words);
+    for (const char *at = keywords; *at != '\0'; at += strspn(at, " ")) {
+        const size_t size = strcspn(at, " ");
+        if (size > 0 && size == word.size &&
+            strncasecmp(at, (const char *)word.data, size) == 0) {
+            return true;
+        }
+        at += size;
+    }
+    return false;
+}
+
+static void put_lines_with(const char *keywords, struct bytes text,
+                           struct buf *to)
+{
+    while (text.size > 0) {
+        const struct line line = take_line(&text);
+        if (begins_with_any(line, keywords)) {
+            const bool is_midline =
+                to->size > 0 && to->data[to->size - 1] != '\n';
+            buf_puts(to, is_midline ? "\n" : "");
+            buf_append(to, line.words);
+            buf_puts(to, line.end == BREAK_CRLF ? "\r\n" : "\n");
+        }
+    }
+}
+
+bool merge_copy_lines(const char *keywords, struct bytes from,
+                      struct bytes into, struct buf *to)
+{
+    if (has_nul(from) || has_nul(into)) {
+        return false;
+    }
+    while (into.size > 0) {
+        const uint8_t *start = into.data;
+        const size_t size = into.size;
+        if (begins_with_any(take_line(&into), keywords)) {
+            put_lines_with(keywords, from, to);
+            from = BYTES_NONE;
+        } else {
+            buf_append(to, (struct bytes){start, size - into.size});
+        }
+    }
+    put_lines_with(keywords, from, to);
     return true;
 }

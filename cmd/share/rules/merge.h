@@ -26,4 +26,10 @@ struct merge_texts {
  * NUL or is a DNS zone. */
 bool merge_texts(struct merge_texts in, struct buf *to);
 
+/* Appends `into`, with the lines of `from` that begin with one of the keywords
+ * in place of its own such lines, or else at its end. Spaces separate the
+ * keywords, and case is ignored. Returns false if a text has a NUL. */
+bool merge_copy_lines(const char *keywords, struct bytes from,
+                      struct bytes into, struct buf *to);
+
 #endif

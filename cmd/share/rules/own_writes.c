@@ -125,6 +125,35 @@ void own_writes_forget(struct share_path *p)
         (struct own_writes){.scanned = on_disk, .last = {on_disk, on_disk}};
 }
 
+/* A file without such lines takes the shared ones. The installation is planned
+ * here, because a merge of two unrelated files would often conflict. */
+void own_writes_join(struct share_path *p, const struct facts *f)
+{
+    own_writes_forget(p);
+    const char *words = f->own_lines;
+    const bool may_have_lines = words != NULL && words[0] != '\0' &&
+                                p->local.kind == ENTRY_FILE &&
+                                p->shared.kind == ENTRY_FILE;
+    struct version_pair now = {.on_disk = p->local};
+    struct version_pair planned = {.plain = p->shared};
+    struct entry without;
+    const bool keeps_lines =
+        may_have_lines && !entry_equal(&p->local, &p->shared) &&
+        f->copy_lines(f->arg, words, ENTRY_MISSING, &p->local, &without) &&
+        !entry_equal(&without, &p->local) &&
+        f->copy_lines(f->arg, words, &p->shared, &p->local, &now.plain) &&
+        pair_differs(&now) &&
+        f->copy_lines(f->arg, words, &p->local, &p->shared, &planned.on_disk);
+    if (keeps_lines) {
+        struct own_writes *o = &p->own;
+        p->local = now.plain;
+        o->known = o->last = now;
+        o->planned = planned;
+        o->planned_of = hash_of_inputs(&now, &p->shared);
+        o->has_plan = true;
+    }
+}
+
 /* --- putting them in --- */
 
 bool own_writes_plan(struct share_path *p, const struct facts *f,

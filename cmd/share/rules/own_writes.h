@@ -25,5 +25,9 @@ struct entry own_writes_note_installed(struct share_path *p,
                                        const struct entry *on_disk);
 /* From now on, the daemon's changes count as part of the file. */
 void own_writes_forget(struct share_path *p);
+/* The same for a machine that joins, where nobody has seen what the daemon has
+ * written. But the lines of facts.own_lines count as its changes, so that a
+ * Redis replica keeps its "replicaof". */
+void own_writes_join(struct share_path *p, const struct facts *f);
 
 #endif

@@ -133,6 +133,27 @@ void rules_note_scan(struct ledger *l, struct memory *m)
     m->has_scanned = true;
 }
 
+static bool has_other_cluster(const struct ledger *l, const struct facts *f)
+{
+    return f->cluster != l->cluster || f->verdict.serial < l->verdict_serial;
+}
+
+void rules_note_return(struct ledger *l, const struct facts *f)
+{
+    bool has_source = false;
+    for (size_t i = 0; i < l->roots_count; i++) {
+        has_source |= ledger_root(l, i)->shared.kind != ENTRY_NONE;
+    }
+    const bool may_have_newer_files =
+        has_source && (has_other_cluster(l, f) || l->lost == LOST_OLD_CLUSTER);
+    if (!may_have_newer_files) {
+        l->joined = 0;
+        l->has_had_service = false;
+        l->own_failure = l->shared_failure = (struct failure){0};
+        l->serial++;
+    }
+}
+
 /* Nor can an edit turn a serial number back. */
 static void notice_old_side(struct ledger *l, struct memory *m,
                             const struct facts *f)
@@ -142,8 +163,7 @@ static void notice_old_side(struct ledger *l, struct memory *m,
         l->lost = LOST_OLD_LEDGER;
     }
     const bool has_source = ledger_root(l, 0)->shared.kind != ENTRY_NONE;
-    if (l->joined != 0 && has_source &&
-        (f->cluster != l->cluster || f->verdict.serial < l->verdict_serial)) {
+    if (l->joined != 0 && has_source && has_other_cluster(l, f)) {
         l->lost = LOST_OLD_CLUSTER;
     }
     if (has_source) {
@@ -259,7 +279,7 @@ static void join(struct ledger *l, size_t root, const struct facts *f)
     ledger_each(p, l)
     {
         if (key_root(p->key) == root && p->state != PATH_OWN) {
-            own_writes_forget(p);
+            own_writes_join(p, f);
             give_up(l, p, rules_join_keeps(l, p, f) ? &p->shared : &p->local);
             if (is_packaged_elsewhere(l, p, f)) {
                 p->package = PACKAGE_PRISTINE;

@@ -58,6 +58,14 @@ struct facts {
     /* Merges the three versions of a file by lines, and sets the size and hash
      * in *ret. Returns false if they conflict. */
     bool (*merge)(void *arg, struct merge_input in, struct entry *ret);
+    /* The first words of the lines that a joining machine keeps, separated by
+     * spaces. It may be NULL. */
+    const char *own_lines;
+    /* Does merge_copy_lines(), and sets *ret to `into` with the new contents.
+     * A missing `from` has no lines. */
+    bool (*copy_lines)(void *arg, const char *keywords,
+                       const struct entry *from, const struct entry *into,
+                       struct entry *ret);
     void *arg;
 };
 
@@ -155,6 +163,11 @@ void rules_join(struct ledger *l, struct memory *m, const struct facts *f);
 /* Whether the local version stays in a join, although it differs. */
 bool rules_join_keeps(struct ledger *l, struct share_path *p,
                       const struct facts *f);
+/* Records that the machine is back after `keelfs leave`. If its cluster has
+ * gone on, or lacks the source, the machine begins like a new one. A restored
+ * or another cluster may have older files, so there it keeps its bases, and
+ * loses track unless both sides are equal. */
+void rules_note_return(struct ledger *l, const struct facts *f);
 /* Records that a package has changed the path from `old` to `now`. */
 void rules_note_package(struct ledger *l, const char *key,
                         const struct entry *old, const struct entry *now,

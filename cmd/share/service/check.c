@@ -9,6 +9,7 @@
 #include "cmd/ctl/message.h"
 #include "cmd/local/daemon_units.h"
 #include "cmd/share/local/records.h"
+#include "cmd/share/state.h"
 #include "lib/base/file.h"
 #include "lib/base/quote.h"
 #include "lib/base/time_units.h"
@@ -98,7 +99,10 @@ bool check_passes(const struct share_settings *s, void (*pause)(void *arg),
     const int status = run(
         s, (struct child_await){.output = &output, .pause = pause, .arg = arg});
     if (status != 0) {
+        char dir[PATH_MAX];
         check_report(s, status, &output);
+        (void)!file_write(share_run_dir(share_machine_root(), s->name, dir),
+                          SHARE_CHECK_OUTPUT, 0600, buf_bytes(&output), NULL);
     }
     if (status != 0 && !does_count) {
         ctl_warn("that check from the table of services has never passed here, "

@@ -39,6 +39,7 @@
 struct main_loop {
     struct runner *runner;
     bool is_open, has_decided, has_announced;
+    bool is_returning;     /* after `keelfs leave` */
     struct buf request_id; /* of the request that is being served, or empty */
     bool is_command;       /* that request is --reset or --publish */
     int64_t failing_ns;    /* since when rounds have been failing, or 0 */
@@ -194,10 +195,6 @@ static void end_request(struct main_loop *loop, bool differs)
 static enum status open_share(struct main_loop *loop, struct fault *reterr)
 {
     struct runner *r = loop->runner;
-    char departure[PATH_MAX];
-    if (unlink(share_departure(r->settings.name, departure)) == 0) {
-        records_forget(&r->records); /* it has a new cluster */
-    }
     enum status st =
         r->has_old_files ? uncover_old_files(&r->settings, reterr) : ST_OK;
     st = st == ST_OK ? runner_open(r, reterr) : st;
@@ -216,6 +213,38 @@ static enum status open_share(struct main_loop *loop, struct fault *reterr)
     return ST_OK;
 }
 
+/* The share's first start after `keelfs leave`. */
+static enum status end_departure(struct runner *r, struct fault *reterr)
+{
+    char path[PATH_MAX];
+    enum status st = runner_read(r, reterr);
+    if (st == ST_OK) {
+        rules_note_return(&r->world.ledger, &r->world.facts);
+        st = records_save(&r->records, &r->world.ledger, reterr);
+    }
+    if (st == ST_OK && unlink(share_departure(r->settings.name, path)) != 0) {
+        st = fault_sys(reterr, errno, "cannot remove %s", path);
+    }
+    return st;
+}
+
+/* The copy is made from the last scan, so the check must have seen that. */
+static enum status check_before_seeding(struct runner *r, struct fault *reterr)
+{
+    const uint64_t stamp = ledger_stamp(&r->world.ledger);
+    if (!check_passes(&r->settings, NULL, NULL)) {
+        return fault_set(reterr, ST_INVALID,
+                         "the check has failed, so its files were not copied "
+                         "to the cluster");
+    }
+    const enum status st = runner_read(r, reterr);
+    return st == ST_OK && ledger_stamp(&r->world.ledger) != stamp
+               ? fault_set(reterr, ST_INVALID,
+                           "its files have changed during the check, so they "
+                           "were not copied to the cluster")
+               : st;
+}
+
 /* A source that this machine has shared before returns only by a command. */
 static enum status seed(struct runner *r, size_t root, struct fault *reterr)
 {
@@ -227,9 +256,10 @@ static enum status seed(struct runner *r, size_t root, struct fault *reterr)
     if (!is_wanted || !seeding_is_due(&r->source, root)) {
         return ST_OK;
     }
-    const enum status st = seeding_run(
-        &r->source, root,
-        r->source.side.stores_names ? OWNERS_NAMES : OWNERS_NUMBERS, reterr);
+    const enum share_owners owners =
+        r->source.side.stores_names ? OWNERS_NAMES : OWNERS_NUMBERS;
+    enum status st = is_new ? ST_OK : check_before_seeding(r, reterr);
+    st = st == ST_OK ? seeding_run(&r->source, root, owners, reterr) : st;
     if (st == ST_OK) {
         ctl_note("copied %s to %s", l->roots[root].local,
                  l->roots[root].source);
@@ -279,6 +309,10 @@ static enum round_result run_round(struct main_loop *loop)
     take_request(loop);
     if (st == ST_OK) {
         st = packages_take_notes(&r->records, &r->world.ledger, &why);
+    }
+    if (st == ST_OK && loop->is_returning) {
+        st = end_departure(r, &why);
+        loop->is_returning = st != ST_OK;
     }
     st = st == ST_OK ? prepare_roots(r, &why) : st;
     if (st == ST_OK && !loop->has_announced) {
@@ -525,13 +559,15 @@ static bool awaits_packages(const struct main_loop *loop)
 
 void main_loop_run(struct runner *r)
 {
-    struct main_loop loop = {.runner = r};
+    struct main_loop loop = {
+        .runner = r, .is_returning = share_has_departed(r->settings.name)};
     watch_local_files(r);
     if (r->has_old_files) {
         hold_service_back(&r->settings);
     }
     /* Scripts expect the first copy to exist once the unit has started. */
-    if (records_exist(&r->records) || systemctl_system_is_changing()) {
+    const bool has_joined = records_exist(&r->records) && !loop.is_returning;
+    if (has_joined || systemctl_system_is_changing()) {
         announce(&loop);
     }
     check_prove(&r->settings);

@@ -549,7 +549,9 @@ void runner_init(struct runner *r, const struct share_settings *settings)
     (void)!getrandom(&random, sizeof random, GRND_NONBLOCK);
     f->jitter_ns = random % JITTER_NS;
     f->keeps_own_writes = settings->keeps_own_writes;
+    f->own_lines = settings->own_lines;
     f->merge = blobs_merge;
+    f->copy_lines = blobs_copy_lines;
     f->arg = &r->records.blobs;
 }
 

@@ -113,6 +113,15 @@ static const char *ignoring(struct phrases *p, const char *pattern)
     return arena_text(&p->arena, buf_bytes(&text));
 }
 
+/* No pattern matches a root, such as a single shared file. */
+static const char *unsharing(struct phrases *p, const struct share_path *path)
+{
+    const char *root = p->runner->settings.roots[key_root(path->key)].local;
+    return key_rest(path->key)[0] != '\0'
+               ? ignoring(p, key_rest(path->key))
+               : say(p, "%s --stop --directory %s", p->command, word(p, root));
+}
+
 static const char *choice(struct phrases *p)
 {
     return say(p,
@@ -319,7 +328,7 @@ static void add_differences(struct phrases *p)
                 "elsewhere, so this machine keeps its own version",
                 names, p->name),
             say(p, "%s; if each machine needs its own, on all: %s", choice(p),
-                ignoring(p, key_rest(first->key))));
+                unsharing(p, first)));
     }
     names = paths(p, may_have_own_writes);
     if (names != NULL) {
@@ -343,7 +352,7 @@ static void add_differences(struct phrases *p)
             say(p,
                 "install the same packages on all machines; or %s; if each "
                 "machine needs its own, on all: %s",
-                choice(p), ignoring(p, key_rest(first->key))));
+                choice(p), unsharing(p, first)));
     }
 }
 
@@ -365,7 +374,7 @@ static void add_busy_files(struct phrases *p)
                 "if the service does that, on each machine: %s; otherwise "
                 "touch "
                 "the file, or for a script's frequent edits use --no-trial",
-                ignoring(p, is_new ? "PATTERN" : key_rest(first->key))));
+                is_new ? ignoring(p, "PATTERN") : unsharing(p, first)));
     }
     names = name_paths(p, is_open, &first);
     if (names != NULL && job_now_ns() - m->writing_ns >= WRITER_NS) {
@@ -377,7 +386,7 @@ static void add_busy_files(struct phrases *p)
                 names, p->name),
             say(p,
                 "end that program; if it is the service, on each machine: %s",
-                ignoring(p, key_rest(first->key))));
+                unsharing(p, first)));
     }
 }
 

@@ -244,3 +244,21 @@ TEST(merge, whatever_diff3_merges_has_its_result)
         }
     }
 }
+
+TEST(merge, a_replica_gets_the_shared_file_with_its_own_lines)
+{
+    /* The replica's file, the shared one, and the result. */
+    static const char *const rows[][3] = {
+        {"a 1\nreplicaof p 1\n", "a 2\n", "a 2\nreplicaof p 1\n"},
+        {"SLAVEOF p 1", "a 2", "a 2\nSLAVEOF p 1\n"},
+        {"replicaof p 1\n", "replicaof q 1\na 2\nslaveof r 1\n",
+         "replicaof p 1\na 2\n"},
+        {"# replicaof p 1\nreplicaofx 1\n", "a 2\n\n", "a 2\n\n"},
+        {"", "a 2\r\nreplicaof q 1", "a 2\r\n"}};
+    for (size_t i = 0; i < count_of(rows); i++) {
+        scoped_buf result = {0};
+        EXPECT(merge_copy_lines("replicaof slaveof", bytes_of(rows[i][0]),
+                                bytes_of(rows[i][1]), &result));
+        EXPECT_TEXT(buf_text(&result), rows[i][2]);
+    }
+}

@@ -45,6 +45,15 @@ TEST(settings, a_change_keeps_the_other_lines)
                 "Environment=\"CHECK=d\"\nEnvironment=\"TRIAL=yes\"\n");
 }
 
+TEST(settings, the_last_line_may_lack_its_line_break)
+{
+    scoped_buf text = {0};
+    buf_puts(&text, "[Service]\nNice=5");
+    set(&text, "TRIAL", "no");
+    EXPECT_TEXT(buf_text(&text),
+                "[Service]\nNice=5\nEnvironment=\"TRIAL=no\"\n");
+}
+
 TEST(settings, the_environment_is_read_as_systemctl_shows_it)
 {
     scoped_arena arena = {0};

@@ -103,6 +103,7 @@ def the_command_finds_paths_and_units(_):
         m.refuses("keelfs enable election x-dhcp-client", "the package x-dhcp-client has no service")
         m.refuses("keelfs enable election tunn", "name one of .*tunnel4")
         m.refuses("systemctl mask probes; keelfs enable election probes", "systemctl unmask probes")
+        m.refuses("ln -s /dev/null %sdoas.service; systemctl daemon-reload; keelfs share doas" % UNITS, "its package has masked")
         install(m, "bare", {UNITS + "bare.service": unit("ExecStart=sleep 1d")})
         m.refuses("keelfs share bare", "'keelfs share bare --directory PATH'")
 
@@ -115,6 +116,10 @@ def the_table_and_the_flags_choose_between_reloads_and_restarts(_):
         expect("restarts the service" in m.say("keelfs share app"), "a second run has changed the share")
         expect("reloads the service" in m.say("keelfs share app --check true"), "a check gives no reloads")
         m.say("echo last >/etc/app/conf && keelfs share --stop app && grep last /cluster/etc/app/conf")
+        m.say("keelfs share app --check '! grep typo /etc/app/conf'")
+        m.refuses("keelfs agent add app --directory /etc/app --install files", "keelfs share --stop app")
+        printed = m.say("echo typo >/etc/app/conf && keelfs share --stop app 2>&1")
+        expect("the edit of /etc/app/conf was not published" in printed, printed)
 
         install(m, "nginx", {"/etc/nginx/conf": "typo\n", UNITS + "nginx.service": reader("/etc/nginx/conf", "ExecReload=true")})
         m.must("systemctl start nginx")

@@ -456,7 +456,7 @@ def the_command_can_fail_be_repeated_and_be_taken_back(_):
         expect_refusal("keelfs share app --source /tmp/app", "not on a keelfs mount")
         m.say("mkdir -p /cluster/etc/app && echo typo >/cluster/etc/app/conf")
         expect_refusal("keelfs share app", "conf.*--yes")
-        expect_refusal("keelfs share app --yes --check '! grep typo /etc/app/conf'", "the check has failed")
+        expect_refusal("keelfs share app --yes --check '! grep typo /etc/app/conf'", "typo.*fail the check on this machine")
         expect_equal(loads(m), ["local"], "the loads")
         expect_refusal("keelfs share app --yes", "held back.*the service has stopped.*Nothing was changed")
         runs(m, "local")

@@ -1,7 +1,7 @@
 /* An agent's settings file. The agent runs only shell commands from this file,
  * never from the store. */
-#ifndef CMD_DEPLOY_AGENT_AGENT_SETTINGS_H
-#define CMD_DEPLOY_AGENT_AGENT_SETTINGS_H
+#ifndef CMD_LOCAL_AGENT_SETTINGS_H
+#define CMD_LOCAL_AGENT_SETTINGS_H
 
 #include <limits.h>
 
@@ -34,6 +34,9 @@ const char *agent_settings_path(const char *service, const char *suffix,
 enum status agent_settings_read(const char *path, const char *service,
                                 struct agent_settings *ret,
                                 struct fault *reterr) MUST_USE;
+/* Whether a `keep` pattern matches this path, which is relative to the
+ * directory. */
+bool agent_settings_keep(const struct agent_settings *s, const char *path);
 /* Fails if this machine's agent for another service would change the same
  * files. */
 enum status agent_settings_check_others(const struct agent_settings *s,

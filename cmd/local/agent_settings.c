@@ -1,18 +1,19 @@
-#include "cmd/deploy/agent/agent_settings.h"
+#include "cmd/local/agent_settings.h"
 
 #include <fnmatch.h>
 #include <glob.h>
 #include <libgen.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "admin/deploy/records.h"
-#include "cmd/deploy/tree.h"
 #include "cmd/local/local_machine.h"
 #include "lib/base/comma_list.h"
 #include "lib/base/json.h"
+#include "lib/base/mount_table.h"
 #include "lib/base/text.h"
 #include "lib/pki/fields.h"
 
@@ -132,7 +133,7 @@ static enum status check_trust(const struct agent_settings *s, const char *file,
             return fault_sys(reterr, errno, "cannot read '%s'", path);
         }
         const char *why =
-            tree_is_on_keelfs(path, mount) ? "is on a keelfs mount"
+            mount_table_is_on_keelfs(path, mount) ? "is on a keelfs mount"
             : is_same_file(&info, s->directory) || is_same_file(&info, s->state)
                 ? "holds what is deployed"
             : others_can_write(path, &info) ? "can be changed by other users"
@@ -180,7 +181,7 @@ static enum status check_directory(const char *key, const char *path,
     while (access(existing, F_OK) != 0 && strcmp(existing, "/") != 0) {
         existing = dirname(existing);
     }
-    return tree_is_on_keelfs(existing, mount)
+    return mount_table_is_on_keelfs(existing, mount)
                ? fault_set(reterr, ST_INVALID,
                            "the setting '%s' is on a keelfs mount: choose a "
                            "local directory",
@@ -433,6 +434,25 @@ enum status agent_settings_read(const char *path, const char *service,
                        : machine_own_name(&ret->arena);
     flags_fini(&f);
     return st == ST_OK ? check(ret, path, reterr) : st;
+}
+
+/* A pattern without a slash matches a name at any depth. A pattern that matches
+ * a directory also matches everything in it. */
+bool agent_settings_keep(const struct agent_settings *s, const char *path)
+{
+    for (size_t i = 0; i < s->keep_count; i++) {
+        const char *pattern = s->keep[i];
+        const bool is_anchored = strchr(pattern, '/') != NULL;
+        for (const char *rest = path; *rest != '\0';) {
+            if (fnmatch(pattern + (pattern[0] == '/'), rest,
+                        FNM_PATHNAME | FNM_LEADING_DIR) == 0) {
+                return true;
+            }
+            rest += is_anchored ? strlen(rest) : strcspn(rest, "/");
+            rest += *rest == '/';
+        }
+    }
+    return false;
 }
 
 /* Two agents that install files may be nested, because each changes only the
