@@ -76,7 +76,7 @@ SHARE_BUGS = [
     ("share-old-cluster-installed", "a restored cluster is taken for an edit", RULES,
      "l->lost = LOST_OLD_CLUSTER;", "l->lost = BUG ? l->lost : LOST_OLD_CLUSTER;"),
     ("share-old-cluster-and-a-package", "a package's change hides a restored cluster", RULES,
-     "entry_equal(&p->base, &p->shared);", "(BUG || entry_equal(&p->base, &p->shared));"),
+     " entry_equal(&p->base, &p->shared);", " (BUG || entry_equal(&p->base, &p->shared));"),
     ("share-other-directory-published", "the directory below an unmounted disk is taken for an edit", RULES,
      "lost == LOST_NOT && r->ledger->has_displaced", "!BUG && lost == LOST_NOT && r->ledger->has_displaced"),
     ("share-other-directory-followed", "a directory with other files passes for a copy", "cmd/share/rules/identity.c",

@@ -334,7 +334,8 @@ def no_call_waits_for_ever_and_the_bare_mount_point_refuses_writes(base):
     section("leaving and purging undo the protection")
     web.say("systemctl -q enable --now keelfs-share@nginx && keelfs leave && systemctl restart nginx")
     is_ordinary(web)
-    expect_equal(web.say("find /etc/systemd /var/lib -maxdepth 3 -name 'keelfs-[gs]*'"), "", "what remains")
+    expect_equal(web.say("find /etc/systemd /var/lib -maxdepth 3 -name 'keelfs-[gs]*'").strip(), "/var/lib/keelfs-share",
+                 "what remains, for a later join")
     n1.say("systemctl reset-failed && systemctl start keelfs && systemctl -q enable --now keelfs-share@nginx")
     n1.say("dpkg -P keelfs-server keelfs && test ! -e /cluster && systemctl restart nginx")
     expect_equal(n1.say("findmnt -t fuse.keelfs; find /etc /var/lib -name 'keelfs[-.]*'; "

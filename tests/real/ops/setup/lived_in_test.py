@@ -26,12 +26,19 @@ def expect_all_well(c, without=()):
         m.eventually("keelfs status && ! keelfs status -w json | grep share_off", 120)
 
 
-def rejoin(c, output, without=()):
+def reset_share(m):
+    """The machine's files are newer than the backup's."""
+    m.say(re.search(r"keelfs share \w+ --reset", problem(m, "share_lost_track"))[0] + " --yes")
+
+
+def rejoin(c, output, without=(), is_restored=False):
     """n2 follows what `leave` prints. n3 overlooks that, and follows `join` and `status` later."""
     joins = re.findall(r"keelfs join \d.*", output)
     left = c.n2.say("keelfs leave --force")
     c.n2.say(joins[0] + re.search(r"^  --.*", left, re.M)[0])
     c.n2.say(re.search(ENABLE, left)[0])
+    if is_restored:
+        reset_share(c.n2)
     c.n3.say("keelfs leave --force")
     joined = c.n3.say(joins[1])
     for m in c.n1, c.n2, c.web:
@@ -42,6 +49,8 @@ def rejoin(c, output, without=()):
     command = re.search(ENABLE, problem(c.n3, "share_off"))[0]
     expect(command in joined, "join has not named the share")
     c.n3.say(command)
+    if is_restored:
+        reset_share(c.n3)
     options, name, path = re.search(r"--mount-options=(\S+)\. .* to (\w+) in (\S+), and restart", joined).groups()
     c.n3.say("echo %s=%s >>%s && systemctl restart keelfs" % (name, options, path))
     expect_all_well(c, without)
@@ -95,10 +104,10 @@ def restore_in_place(c):
     for m in c.members:
         m.say("systemctl stop keelfs")
     output = c.n1.say("mv /var/lib/keelfs /var/lib/keelfs.old && keelfs restore /root/backup")
-    for m in c.n1, c.web:  # their files are newer than the backup's
-        m.say(re.search(r"keelfs share \w+ --reset", problem(m, "share_lost_track"))[0] + " --yes")
+    for m in c.n1, c.web:
+        reset_share(m)
     # The mirror stops, because the standby has newer data than the backup.
-    rejoin(c, output, without=(lived_in.mirror,))
+    rejoin(c, output, without=(lived_in.mirror,), is_restored=True)
     problem(c.standby, "standby_stopped")
 
 
