@@ -22,9 +22,11 @@
      FAN_MOVE | FAN_ONDIR | FAN_EVENT_ON_CHILD)
 
 #define GROUPS_MAX 32
+#define SET_SIZE   16
 
 struct changed_name {
-    uint64_t name; /* a hash, which also selects the element */
+    uint64_t name;  /* a hash, which also selects its set of elements */
+    uint64_t event; /* the number of its last one */
     struct author author;
     uint64_t daemon_period, other_period, unseen_period; /* the last ones */
 };
@@ -45,7 +47,8 @@ static struct {
     uint32_t boot_person; /* the login ID that all services inherit */
     uint64_t period;
     uint64_t overflow_period; /* the last one in which events were lost */
-    struct changed_name latest[1024];
+    uint64_t events;
+    struct changed_name latest[128][SET_SIZE];
 } listener = {.epoll = -1, .mutex = PTHREAD_MUTEX_INITIALIZER};
 
 static bool read_proc(pid_t pid, const char *name, char *ret, size_t size)
@@ -108,6 +111,21 @@ static struct author look_up(pid_t pid)
     return found;
 }
 
+/* Returns the element that has the name, or else the oldest of its set. */
+static struct changed_name *element_of(uint64_t name)
+{
+    struct changed_name *set =
+        listener.latest[name % count_of(listener.latest)];
+    struct changed_name *oldest = set;
+    for (struct changed_name *c = set; c < set + SET_SIZE; c++) {
+        if (c->name == name) {
+            return c;
+        }
+        oldest = c->event < oldest->event ? c : oldest;
+    }
+    return oldest;
+}
+
 static void note(const struct fanotify_event_metadata *e)
 {
     const struct fanotify_event_info_fid *info = (const void *)(e + 1);
@@ -122,11 +140,12 @@ static void note(const struct fanotify_event_metadata *e)
     const struct file_handle *handle = (const void *)info->handle;
     const uint64_t name = hash_of(
         bytes_of((const char *)handle->f_handle + handle->handle_bytes));
-    struct changed_name *c = &listener.latest[name % count_of(listener.latest)];
+    struct changed_name *c = element_of(name);
     if (c->name != name) {
         *c = (struct changed_name){.name = name};
     }
     c->author = author;
+    c->event = ++listener.events;
     /* The process is 0 if it is outside this PID namespace, and always for a
      * listener in an unprivileged container. */
     if (e->pid == 0 || listener.daemons.size == 0) {
@@ -240,8 +259,7 @@ static struct changed_name find(const char *name)
 {
     const uint64_t hash = hash_of(bytes_of(name));
     lock();
-    struct changed_name found =
-        listener.latest[hash % count_of(listener.latest)];
+    struct changed_name found = *element_of(hash);
     if (found.name != hash) {
         found = (struct changed_name){.author.person = AUTHOR_NOBODY};
     }

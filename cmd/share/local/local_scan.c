@@ -203,10 +203,15 @@ static void note_full_disks(struct local_scan *s)
 static void note_cut(const struct local_scan *s, struct share_path *p,
                      const struct entry *now, int64_t changed_ns)
 {
-    const bool is_suspect =
-        changed_ns != p->changed_ns && now->kind == ENTRY_FILE &&
-        now->size % BLOCK_MIN == 0 && !entry_equal(now, &p->base) &&
-        changed_ns <= s->full_ns[key_root(p->key)];
+    const size_t root = key_root(p->key);
+    const bool is_new = changed_ns != p->changed_ns || p->is_open;
+    const bool has_whole_blocks =
+        now->kind == ENTRY_FILE && now->size % BLOCK_MIN == 0;
+    /* The disk may have filled up since the scan began. */
+    const bool is_suspect = is_new && has_whole_blocks &&
+                            !entry_equal(now, &p->base) &&
+                            (changed_ns <= s->full_ns[root] ||
+                             is_disk_full(side_root(&s->side, root)));
     const bool is_known = changed_ns == p->cut_ns;
     p->cut_ns = is_suspect || is_known ? changed_ns : 0;
 }

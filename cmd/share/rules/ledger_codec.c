@@ -199,9 +199,11 @@ static void read_path(struct reader *r, struct share_path *p)
 
 /* Sets letters[i] to the present letter of the stored root i, or leaves it 0 if
  * that root is no longer shared. Returns the number of stored roots. A root is
- * known by its source, because a changed link gives it another local path. */
+ * known by its source, because a changed link gives it another local path. That
+ * sets its bit in *moved. */
 static size_t read_roots(struct reader *r, struct arena *arena,
-                         struct ledger *l, char letters[SHARE_ROOTS_MAX])
+                         struct ledger *l, char letters[SHARE_ROOTS_MAX],
+                         uint32_t *moved)
 {
     const bool adopts = l->roots_count == 0;
     const size_t count = read_u8(r) % (SHARE_ROOTS_MAX + 1);
@@ -213,12 +215,10 @@ static size_t read_roots(struct reader *r, struct arena *arena,
             l->roots[l->roots_count++] = root;
         }
         for (size_t k = 0; k < l->roots_count; k++) {
-            if (strcmp(l->roots[k].source, root.source) != 0) {
-                continue;
-            }
-            letters[i] = (char)('A' + k);
-            if (strcmp(l->roots[k].local, root.local) != 0) {
-                ledger_root(l, k)->identity.followed = IDENTITY_UNKNOWN;
+            if (strcmp(l->roots[k].source, root.source) == 0) {
+                letters[i] = (char)('A' + k);
+                *moved |= (uint32_t)(strcmp(l->roots[k].local, root.local) != 0)
+                          << k;
             }
         }
     }
@@ -297,13 +297,19 @@ bool ledger_decode(struct bytes data, struct arena *arena, struct ledger *l)
     if (read_u8(&r) != FORMAT) {
         return false;
     }
-    const size_t stored = read_roots(&r, arena, &read, letters);
+    uint32_t moved = 0;
+    const size_t stored = read_roots(&r, arena, &read, letters, &moved);
     const uint32_t joined = read_u32(&r);
     bool has_same_roots = stored == read.roots_count;
     for (size_t i = 0; i < stored; i++) {
         has_same_roots &= letters[i] != 0;
         if (letters[i] != 0 && (joined >> i & 1) != 0) {
             read.joined |= UINT32_C(1) << (letters[i] - 'A');
+        }
+    }
+    for (size_t i = 0; i < read.roots_count; i++) {
+        if (((moved & read.joined) >> i & 1) != 0) { /* unless one is stored */
+            ledger_root(&read, i)->identity.followed = IDENTITY_UNKNOWN;
         }
     }
     read_fields(&r, &read);

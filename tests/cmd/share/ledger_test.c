@@ -155,15 +155,21 @@ TEST(ledger, a_root_with_another_source_joins_again)
 /* A link has changed. The stored ledger has no identity for that root. */
 TEST(ledger, a_root_with_another_local_path_does_not_join_again)
 {
-    scoped_arena arena = {0};
-    scoped_buf data = {0};
-    struct ledger l = {.roots = {{"/srv/other", app.source}, conf},
-                       .roots_count = 2};
-    encode_filled(&data);
-    EXPECT(ledger_decode(buf_bytes(&data), &arena, &l));
-    EXPECT_INT(ledger_get(&l, "A")->base.kind, ENTRY_DIRECTORY);
-    EXPECT_INT(ledger_get(&l, "A")->identity.followed, IDENTITY_UNKNOWN);
-    ledger_fini(&l);
+    for (uint32_t joined = 0; joined < 2; joined++) {
+        scoped_arena arena = {0};
+        scoped_buf data = {0};
+        const struct ledger old = {
+            .roots = {app}, .roots_count = 1, .joined = joined};
+        struct ledger l = {.roots = {{"/srv/other", app.source}},
+                           .roots_count = 1};
+        ledger_encode(&old, &data);
+        EXPECT(ledger_decode(buf_bytes(&data), &arena, &l));
+        EXPECT_INT(l.joined, joined);
+        EXPECT_INT(l.paths.count, joined); /* dpkg's notes have only changes */
+        EXPECT_INT(ledger_root(&l, 0)->identity.followed,
+                   joined != 0 ? IDENTITY_UNKNOWN : IDENTITY_NONE);
+        ledger_fini(&l);
+    }
 }
 
 static void expect_refusal(struct bytes data)

@@ -268,6 +268,19 @@ def a_container_holds_what_may_be_the_daemons_own_write(base):
         expect_equal(read(share.source + "/conf"), b"0\nreplicaof n1\n", "the shared file")
 
 
+@test(limit=120)
+def the_writer_of_many_files_is_seen(base):
+    """Their names' hashes collide."""
+    fill(base + "/app", conf=b"0\n")
+    with sharing(base, base + "/app", OWN_WRITES="local") as share:
+        if "cannot see who writes" in share.output():
+            raise tap.Skip("fanotify names no writers here")
+        fill(share.directory, **{"site%d" % i: b"0\n" for i in range(100)})
+        fill(share.directory + "/new", conf=b"1\n")
+        share.settle()
+        expect_equal((len(contents(share.source)), read(share.source + "/new/conf")), (101, b"1\n"), "the shared files")
+
+
 @test(limit=120, needs=["mount", "mkfs.btrfs"], soak="makes a filesystem")
 def writers_are_seen_in_two_btrfs_subvolumes(base):
     """A write that nobody has seen would be a conflict."""
