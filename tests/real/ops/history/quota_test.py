@@ -14,6 +14,7 @@ from harness.tap import expect, expect_equal, test
 KIB = 1024
 MIB = 1024 * KIB
 STORE = 16 * MIB
+MARK = 3  # the bytes with which mkdir closes the keys of roles
 
 
 def quotas(m):
@@ -97,7 +98,7 @@ def exceed_and_shrink(m, inside, outside):
     os.chmod(inside + "/f", 0o600)
     os.rename(inside + "/f", inside + "/g")
     expect_equal(calls.errno_of(os.setxattr, inside + "/g", "user.x", b"1"), "EDQUOT", "an extended attribute")
-    expect_equal(quotas(m), {"/a/": (measured(m, "/a/"), 1)})
+    expect_equal(quotas(m), {"/a/": (measured(m, "/a/") + MARK, 1)})
     expect_equal(os.statvfs(inside).f_bavail, 0, "df")
     for path in (inside + "/g", inside + "/small", outside + "/link"):
         os.unlink(path)
@@ -117,7 +118,7 @@ def mounts_refuse_growth_beyond_a_quota_and_show_it(base):
         exceed_and_shrink(m, m.root + "/a", m.root + "/b")
         with mounted(base, m, None) as root:
             exceed_and_shrink(m, root + "/a", root + "/b")
-        expect_equal([quotas(one) for one in c.members], [{"/a/": (len("/a/"), MIB)}] * 3)
+        expect_equal([quotas(one) for one in c.members], [{"/a/": (len("/a/") + MARK, MIB)}] * 3)
 
 
 @test(limit=60, needs=("unshare",))
@@ -149,7 +150,7 @@ def quotas_and_shared_values_survive_a_restart_and_a_restore(base):
         for number in range(8):  # more than fits a page of the snapshot
             keelfs(m, "quota", "set", str(number) * KIB, "1")
         before = quotas(m)
-        expect_equal(before["/a/"], (measured(m, "/a/"), 149 * KIB))
+        expect_equal(before["/a/"], (measured(m, "/a/") + MARK, 149 * KIB))
         keelfs(m, "snapshot", "save", base + "/etcd")
         keelfs(m, "snapshot", "save", "--compact", base + "/compact")
         for snapshot in (None, "/etcd", "/compact"):
