@@ -174,6 +174,9 @@ static void add_status(const struct fs *fs, const struct kv_status *s,
         s->leader != 0 && s->unreachable_since_ns == 0 ? "yes" : "no");
     add(to, "writable: %s%s", refusal == NULL ? "yes" : "no, ",
         refusal == NULL ? "" : refusal);
+    if (s->plain) {
+        add(to, "attributes: local");
+    }
     add(to, "keys: %" PRIu64, s->keys_count);
     add(to, "store_bytes: %" PRIu64, s->size_bytes);
     add(to, "store_used_bytes: %" PRIu64, s->used_bytes);

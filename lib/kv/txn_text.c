@@ -1,15 +1,20 @@
 #include "lib/kv/txn_text.h"
 
 #include <ctype.h>
+#include <dirent.h>
 #include <errno.h>
 #include <inttypes.h>
+#include <limits.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 
+#include "lib/base/hash/crc32c.h"
 #include "lib/base/text.h"
+#include "lib/kv/attr_record.h"
 #include "lib/kv/prefix.h"
 #include "lib/kv/words.h"
+#include "lib/kv/xattr_codec.h"
 
 static struct bytes copy_bytes(struct txn_text *t, struct bytes b)
 {
@@ -72,19 +77,35 @@ static size_t target_of(const char *name, size_t size)
     return i;
 }
 
+/* Reads `"KEY")`, or for a mount also `"KEY", "END")`, up to the bracket. */
+static bool read_compared_keys(struct txn_text *t, const char **at,
+                               struct kv_keys *ret)
+{
+    scoped_buf text = {0};
+    bool is_valid = words_unquote(at, &text);
+    *ret = (struct kv_keys){.key = copy_bytes(t, buf_bytes(&text))};
+    if (is_valid && t->is_for_mount && **at == ',') {
+        *at += 1 + strspn(*at + 1, " \t");
+        is_valid = words_unquote(at, &text);
+        ret->end = copy_bytes(t, buf_bytes(&text));
+    }
+    return is_valid && **at == ')';
+}
+
 static enum status read_compare(struct txn_text *t, const char *line,
                                 struct fault *reterr)
 {
     /* The operators, in the order of enum kv_compare_result. */
     static const char results[] = "=><!";
-    struct buf key = {0}, operand = {0};
+    struct buf operand = {0};
+    struct kv_keys keys;
     const char *why;
     const char *at = line + strspn(line, " \t");
     const char *name = at;
     const size_t name_size = strcspn(at, "(");
     const size_t target = target_of(name, name_size);
     at += name_size + (at[name_size] == '(');
-    const bool closed = words_unquote(&at, &key) && *at == ')';
+    const bool closed = read_compared_keys(t, &at, &keys);
     at += closed ? 1 + strspn(at + 1, " \t") : 0;
     const char *result = *at != '\0' ? strchr(results, *at) : NULL;
     at += result != NULL ? 1 + (*at == '!' && at[1] == '=') : 0;
@@ -98,7 +119,7 @@ static enum status read_compare(struct txn_text *t, const char *line,
                        "malformed comparison: %s (unknown target %.*s)", line,
                        (int)name_size, name);
     } else {
-        struct kv_compare c = {.keys = {.key = copy_bytes(t, buf_bytes(&key))},
+        struct kv_compare c = {.keys = keys,
                                .target = targets[target].target,
                                .result =
                                    (enum kv_compare_result)(result - results)};
@@ -115,14 +136,13 @@ static enum status read_compare(struct txn_text *t, const char *line,
         t->compares = grow(t->compares, t->compares_count, sizeof c);
         t->compares[t->compares_count++] = c;
     }
-    buf_fini(&key);
     buf_fini(&operand);
     return st;
 }
 
 /* --- operations: lines of get, put and del --- */
 
-enum { GET = 1, PUT = 2, DEL = 4 };
+enum { GET = 1, PUT = 2, DEL = 4, MOUNT_GET = 8, MOUNT_PUT = 16 };
 
 enum flag {
     PREFIX,
@@ -144,6 +164,12 @@ enum flag {
     IGNORE_VALUE,
     IGNORE_LEASE,
     RANGE,
+    MODE,
+    UID,
+    GID,
+    SYMLINK,
+    XATTR,
+    STAT,
     FLAGS_COUNT
 };
 
@@ -171,6 +197,12 @@ static const struct {
     [IGNORE_VALUE] = {"ignore-value", BOOLEAN, PUT},
     [IGNORE_LEASE] = {"ignore-lease", BOOLEAN, PUT},
     [RANGE] = {"range", BOOLEAN, DEL},
+    [MODE] = {"mode", TEXT, MOUNT_PUT},
+    [UID] = {"uid", TEXT, MOUNT_PUT},
+    [GID] = {"gid", TEXT, MOUNT_PUT},
+    [SYMLINK] = {"symlink", BOOLEAN, MOUNT_PUT},
+    [XATTR] = {"xattr", TEXT, MOUNT_PUT},
+    [STAT] = {"stat", BOOLEAN, MOUNT_GET},
 };
 
 struct op_line {
@@ -292,6 +324,29 @@ static enum status read_choice(struct txn_text *t, const char *given,
     return reject(t, TXN_BAD_CHOICE, reterr, mistake, given);
 }
 
+static enum status note_stat(struct txn_text *t, const struct op_line *l,
+                             const struct kv_range_spec *r,
+                             struct fault *reterr)
+{
+    const bool is_stat = l->numbers[STAT] != 0;
+    const bool is_of_one_key =
+        keys_single(&r->keys) && r->revision == 0 && !r->count_only;
+    t->has_stats |= is_stat;
+    t->has_plain_gets |= !is_stat && t->part == TXN_SUCCESS;
+    if (is_stat && (!is_of_one_key || t->part != TXN_SUCCESS)) {
+        return reject(t, TXN_BAD_WORDS, reterr,
+                      "--stat reads the present version of one key, in the "
+                      "second part of a transaction",
+                      "");
+    }
+    return t->has_stats && t->has_plain_gets
+               ? reject(t, TXN_BAD_WORDS, reterr,
+                        "give --stat to every get of the second part, or to "
+                        "none",
+                        "")
+               : ST_OK;
+}
+
 static enum status read_get(struct txn_text *t, const struct op_line *l,
                             struct kv_op *ret, struct fault *reterr)
 {
@@ -328,7 +383,79 @@ static enum status read_get(struct txn_text *t, const struct op_line *l,
     r->max_create_revision = l->numbers[MAX_CREATE];
     r->min_mod_revision = l->numbers[MIN_MOD];
     r->max_mod_revision = l->numbers[MAX_MOD];
-    return st;
+    return st == ST_OK ? note_stat(t, l, r, reterr) : st;
+}
+
+/* Parses NAME=HEX. The mount gives the names in user.keelfs. a meaning. */
+static bool read_xattr(const char *text, struct buf *to)
+{
+    scoped_buf value = {0};
+    const struct bytes name = {(const uint8_t *)text, strcspn(text, "=")};
+    bool is_valid = text[name.size] == '=' && name.size <= XATTR_NAME_MAX &&
+                    name.size > strlen("user.") &&
+                    bytes_starts_with(name, bytes_of("user.")) &&
+                    !bytes_starts_with(name, bytes_of("user.keelfs."));
+    for (const char *at = text + name.size + 1; is_valid && *at != '\0';
+         at += 2) {
+        uint64_t byte = 0;
+        is_valid = text_number((struct bytes){(const uint8_t *)at, 2}, 16,
+                               UINT8_MAX, &byte);
+        buf_append_byte(&value, (uint8_t)byte);
+    }
+    fs_xattrs_add(&(struct fs_xattr){.name = name, .value = buf_bytes(&value)},
+                  to);
+    return is_valid && fs_xattrs_size(buf_bytes(to)) <= FS_XATTRS_MAX;
+}
+
+/* A flag that is not given counts as 0. */
+static bool read_field(const char *text, unsigned base, uint32_t max,
+                       uint32_t *ret)
+{
+    uint64_t number = 0;
+    const bool is_valid =
+        text == NULL || text_number(bytes_of(text), base, max, &number);
+    *ret = (uint32_t)number;
+    return is_valid;
+}
+
+static bool is_link_target(struct bytes value)
+{
+    return value.size > 0 && value.size < PATH_MAX &&
+           memchr(value.data, 0, value.size) == NULL;
+}
+
+static enum status read_record(struct txn_text *t, const struct op_line *l,
+                               struct kv_put *p, struct fault *reterr)
+{
+    scoped_buf xattrs = {0}, encoded = {0};
+    struct fs_record r = {.given = FS_GIVEN_MODE | FS_GIVEN_UID | FS_GIVEN_GID};
+    const bool is_link = l->numbers[SYMLINK] != 0;
+    const char *mistake = NULL;
+    if (l->texts[MODE] == NULL || t->part != TXN_SUCCESS) {
+        mistake = "a file's attributes need --mode, and the second part of a "
+                  "transaction";
+    } else if (!read_field(l->texts[MODE], 8, 07777, &r.mode)) {
+        mistake = "--mode takes an octal number up to 7777";
+    } else if (!read_field(l->texts[UID], 10, UINT32_MAX - 1, &r.uid) ||
+               !read_field(l->texts[GID], 10, UINT32_MAX - 1, &r.gid)) {
+        mistake = "--uid and --gid take a decimal ID";
+    } else if (l->texts[XATTR] != NULL &&
+               (is_link || !read_xattr(l->texts[XATTR], &xattrs))) {
+        mistake = "--xattr takes user.NAME=HEX, but no name of keelfs's own, "
+                  "and no link";
+    } else if (is_link && !is_link_target(p->value)) {
+        mistake = "--symlink takes a path as the value";
+    }
+    if (mistake != NULL) {
+        return reject(t, TXN_BAD_WORDS, reterr, mistake, "");
+    }
+    r.kind = is_link ? DT_LNK : 0;
+    r.kind_sum = is_link ? crc32c(0, p->value) : 0;
+    r.xattrs = buf_bytes(&xattrs);
+    fs_record_write(&r, &encoded);
+    p->set_attrs = t->has_modes = true;
+    p->attrs = copy_bytes(t, buf_bytes(&encoded));
+    return ST_OK;
 }
 
 static enum status read_put(struct txn_text *t, const struct op_line *l,
@@ -363,7 +490,11 @@ static enum status read_put(struct txn_text *t, const struct op_line *l,
                          "expecting ID in Hex",
                          lease, why);
     }
-    return ST_OK;
+    bool has_record = false;
+    for (enum flag i = MODE; i <= XATTR; i++) {
+        has_record |= l->texts[i] != NULL;
+    }
+    return has_record ? read_record(t, l, p, reterr) : ST_OK;
 }
 
 static enum status read_del(struct txn_text *t, const struct op_line *l,
@@ -382,8 +513,10 @@ static enum status read_op(struct txn_text *t, const char *line,
         unsigned command;
         enum status (*read)(struct txn_text *t, const struct op_line *l,
                             struct kv_op *ret, struct fault *reterr);
-    } commands[] = {
-        {"get", GET, read_get}, {"put", PUT, read_put}, {"del", DEL, read_del}};
+    } commands[] = {{"get", GET | MOUNT_GET, read_get},
+                    {"put", PUT | MOUNT_PUT, read_put},
+                    {"del", DEL, read_del}};
+    const unsigned known = t->is_for_mount ? UINT_MAX : GET | PUT | DEL;
     struct op_line l = {.words_count = 0};
     char **words;
     size_t *sizes;
@@ -401,7 +534,7 @@ static enum status read_op(struct txn_text *t, const char *line,
         i++;
     }
     if (count == 0 || i == count_of(commands) ||
-        !read_words(&l, commands[i].command, words, sizes, count)) {
+        !read_words(&l, commands[i].command & known, words, sizes, count)) {
         i = count_of(commands);
     }
     free((void *)words);
@@ -518,13 +651,25 @@ static void add_items(struct buf *to, const struct kv_item *items, size_t count)
 
 void txn_text_result(struct buf *to, const struct kv_txn_result *result)
 {
+    txn_text_result_of(to, &(struct txn_text){0}, result, NULL, NULL);
+}
+
+void txn_text_result_of(struct buf *to, const struct txn_text *t,
+                        const struct kv_txn_result *result,
+                        txn_text_stat *put_stat, void *arg)
+{
+    const bool has_stats = t->has_stats && result->succeeded;
     add_line(to, bytes_of(result->succeeded ? "SUCCESS" : "FAILURE"));
     for (size_t i = 0; i < result->results_count; i++) {
         const struct kv_op_result *r = &result->results[i];
         buf_append_byte(to, '\n');
         switch (r->type) {
         case KV_OP_RANGE:
-            add_items(to, r->range.items, r->range.items_count);
+            if (has_stats && i < t->success_count) {
+                put_stat(arg, to, &t->success[i].range, &r->range);
+            } else {
+                add_items(to, r->range.items, r->range.items_count);
+            }
             break;
         case KV_OP_PUT:
             add_line(to, bytes_of("OK"));

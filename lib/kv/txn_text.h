@@ -9,6 +9,14 @@
  *
  *   del key
  *
+ * A mount also accepts the following (docs/reference/CONTROL.md):
+ *
+ *   mod("dir/", "dir0") < "7"
+ *
+ *   put --mode=0640 --uid=0 --gid=4 --xattr=user.note=6869 dir/file value
+ *   put --mode=0777 --symlink dir/link file
+ *   get --stat dir/other
+ *
  * The text is parsed line by line, so that an interactive user sees an error at
  * once.  The parser does no I/O. */
 #ifndef LIB_KV_TXN_TEXT_H
@@ -30,13 +38,16 @@ enum txn_text_mistake {
 
 /* The parser's state, which the caller initializes with zeros. */
 struct txn_text {
+    bool is_for_mount;       /* the caller sets it before each line */
     enum txn_text_part part; /* the part that the next line belongs to */
     enum txn_text_mistake mistake;
     size_t compares_count, success_count, failure_count;
-
-    /* The fields below are private to the parser. */
     struct kv_compare *compares;
     struct kv_op *success, *failure;
+    /* Some put has --mode. The owners in its record are local IDs. */
+    bool has_modes;
+    /* All gets of the second part have --stat, or none. */
+    bool has_stats, has_plain_gets;
     struct arena arena; /* owns the keys and values */
     size_t items_count; /* number of lines and arguments parsed so far */
 };
@@ -56,5 +67,12 @@ void txn_text_fini(struct txn_text *t);
 
 /* Appends the transaction's result as etcdctl prints it. */
 void txn_text_result(struct buf *to, const struct kv_txn_result *result);
+typedef void txn_text_stat(void *arg, struct buf *to,
+                           const struct kv_range_spec *get,
+                           const struct kv_range_result *found);
+/* The same for the result of `t`, with put_stat() for each `get --stat`. */
+void txn_text_result_of(struct buf *to, const struct txn_text *t,
+                        const struct kv_txn_result *result,
+                        txn_text_stat *put_stat, void *arg);
 
 #endif

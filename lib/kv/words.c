@@ -42,6 +42,30 @@ bool words_unquote(const char **at, struct buf *ret)
     return true;
 }
 
+void words_quote(struct buf *to, struct bytes text)
+{
+    static const char hex[] = "0123456789abcdef";
+    uint8_t *const begin = buf_reserve(to, 4 * text.size + 2);
+    uint8_t *out = begin;
+    *out++ = '"';
+    for (size_t i = 0; i < text.size; i++) {
+        const uint8_t c = text.data[i];
+        if (c == '\n' || c == '"' || c == '\\') {
+            *out++ = '\\';
+            *out++ = c == '\n' ? 'n' : c;
+        } else if (c < ' ' || c > '~') {
+            *out++ = '\\';
+            *out++ = 'x';
+            *out++ = (uint8_t)hex[c >> 4];
+            *out++ = (uint8_t)hex[c & 15];
+        } else {
+            *out++ = c;
+        }
+    }
+    *out++ = '"';
+    (void)buf_extend(to, (size_t)(out - begin));
+}
+
 static char *copy(const char *from, size_t size)
 {
     char *to = xmalloc(size + 1);
