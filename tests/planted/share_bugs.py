@@ -5,6 +5,7 @@ The rows are those of bugs.py.
 
 RULES, PATH_RULES, ROUND = "cmd/share/rules/rules.c", "cmd/share/rules/path_rules.c", "cmd/share/rules/round.c"
 OBSTACLES = "cmd/share/rules/obstacles.c"
+PARTS = "cmd/share/rules/parts.c"
 
 SHARE_BUGS = [
     # --- trials ---
@@ -66,6 +67,11 @@ SHARE_BUGS = [
      "(p->is_immutable || ", "((!BUG && p->is_immutable) || "),
     ("share-join-undoes-upgrade", "a joining machine gives up a conffile that the others have too", RULES,
      "return is && is_in_place", "return !BUG && is && is_in_place"),
+    # --- edits in parts ---
+    ("share-parts-without-a-mark", "the parts of a large edit are published without the mark", PARTS,
+     'part.new_mark = is_last ? ""', 'part.new_mark = is_last || BUG ? ""'),
+    ("share-rest-published", "the rest of an edit is published after its beginning was taken back", PARTS,
+     "    return were;", "    return were && !BUG;"),
     # --- losing track ---
     ("share-old-files-published", "an old /etc is taken for an edit", RULES,
      "l->lost = LOST_OLD_FILES;", "l->lost = BUG ? l->lost : LOST_OLD_FILES;"),

@@ -1,17 +1,20 @@
 #include "cmd/share/cluster/publisher.h"
 
 #include <errno.h>
+#include <stdlib.h>
 #include <sys/mman.h>
 #include <unistd.h>
 
 #include "cmd/common/child.h"
+#include "cmd/share/cluster/atomic_edit.h"
+#include "cmd/share/files/stage.h"
 #include "cmd/share/local/authors.h"
 #include "lib/base/safe_path.h"
 #include "lib/base/text.h"
 
 /* The memory that both processes share. */
 struct report {
-    enum status status;
+    enum part_result result;
     struct fault why;
     bool has_lost_blob;
     struct step steps[];
@@ -35,54 +38,115 @@ static struct author find_author(const struct side *s,
     return found;
 }
 
+static enum part_result commit(const struct source *s, const struct part *part,
+                               struct fault *reterr)
+{
+    const int error = atomic_edit_commit(s, part);
+    if (error == 0 || error == EAGAIN) {
+        return error == 0 ? PART_PUBLISHED : PART_OUTDATED;
+    }
+    (void)!fault_sys(reterr, error, "cannot write to %s",
+                     side_root(&s->side, 0));
+    return error == E2BIG && part->steps.count > 0 ? PART_TOO_LARGE
+                                                   : PART_FAILED;
+}
+
+static enum part_result change_mark(const struct source *s, const char *from,
+                                    const char *to, struct fault *reterr)
+{
+    const struct part part = {.old_mark = from, .new_mark = to};
+    return from[0] != '\0' || to[0] != '\0' ? commit(s, &part, reterr)
+                                            : PART_PUBLISHED;
+}
+
+/* A file that no transaction can hold is uploaded to the stage, and renamed.
+ * The mark covers that rename, unless it is the whole edit. */
+static enum part_result rename_into_place(const struct source *s,
+                                          const struct part *part,
+                                          struct fault *reterr)
+{
+    struct step *step = part->steps.all;
+    struct steps steps = {0};
+    const char *mark = part->old_mark[0] != '\0' || part->new_mark[0] != '\0'
+                           ? s->side.machine
+                           : "";
+    steps_add(&steps, ledger_get(s->side.ledger, step->key), &step->from,
+              &step->to);
+    enum part_result result = stage_prepare(&s->side, &steps, reterr) == ST_OK
+                                  ? change_mark(s, part->old_mark, mark, reterr)
+                                  : PART_FAILED;
+    if (result == PART_PUBLISHED &&
+        stage_apply(&s->side, &steps, reterr) != ST_OK) {
+        result = PART_FAILED;
+    }
+    stage_remove(&s->side, &steps);
+    step->result = steps.all[0].result == STEP_DONE
+                       ? steps.all[steps.count - 1].result
+                       : steps.all[0].result;
+    free(steps.all);
+    if (result != PART_PUBLISHED) {
+        return result;
+    }
+    return step->result != STEP_SKIPPED
+               ? change_mark(s, mark, part->new_mark, reterr)
+               : PART_OUTDATED;
+}
+
 struct publication {
-    const struct side *source;
+    const struct source *source;
     struct author author;
-    size_t count;
+    struct part part; /* its steps are those of the report */
     struct report *report;
 };
 
 static bool write_in_child(const void *arg)
 {
     const struct publication *p = arg;
-    const struct side *s = p->source;
     struct report *r = p->report;
-    struct steps steps = {r->steps, p->count, p->count};
     author_assume(&p->author);
     (void)umask(0);
-    enum status st = stage_prepare(s, &steps, &r->why);
-    st = st == ST_OK ? stage_apply(s, &steps, &r->why) : st;
-    stage_remove(s, &steps);
-    r->has_lost_blob = s->blobs->has_lost_one;
-    r->status = st;
+    enum part_result result = commit(p->source, &p->part, &r->why);
+    if (result == PART_TOO_LARGE && p->part.steps.count == 1) {
+        result = rename_into_place(p->source, &p->part, &r->why);
+    }
+    r->has_lost_blob = p->source->side.blobs->has_lost_one;
+    r->result = result;
     _exit(0);
 }
 
-enum status publisher_run(const struct side *source, struct steps *steps,
-                          void (*pause)(void *arg), void *arg,
-                          struct fault *reterr)
+enum part_result publisher_run(const struct source *source,
+                               const struct part *part,
+                               void (*pause)(void *arg), void *arg,
+                               struct fault *reterr)
 {
-    const size_t steps_size = steps->count * sizeof *steps->all;
-    struct report *r =
-        mmap(NULL, sizeof *r + steps_size, PROT_READ | PROT_WRITE,
-             MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    const struct steps *steps = &part->steps;
+    const size_t size =
+        sizeof(struct report) + steps->count * sizeof *steps->all;
+    struct report *r = mmap(NULL, size, PROT_READ | PROT_WRITE,
+                            MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     if (r == MAP_FAILED) {
-        return fault_sys(reterr, errno, "cannot publish");
+        (void)!fault_sys(reterr, errno, "cannot publish");
+        return PART_FAILED;
     }
-    memcpy(r->steps, steps->all, steps_size);
-    r->status =
-        fault_set(&r->why, ST_IO, "the process that publishes has ended");
-    const struct publication p = {source, find_author(source, steps),
-                                  steps->count, r};
+    for (size_t i = 0; i < steps->count; i++) {
+        r->steps[i] = steps->all[i];
+    }
+    r->result = PART_FAILED;
+    (void)!fault_set(&r->why, ST_IO, "the process that publishes has ended");
+    struct publication p = {source, find_author(&source->side, steps), *part,
+                            r};
+    p.part.steps.all = r->steps;
     const struct child writer = {.words = (const char *[]){"keelfs", NULL},
                                  .prepare = write_in_child,
                                  .arg = &p};
     (void)child_await(&writer,
                       &(struct child_await){.pause = pause, .arg = arg});
-    const enum status st = r->status;
-    memcpy(steps->all, r->steps, steps_size);
-    source->blobs->has_lost_one |= r->has_lost_blob;
+    const enum part_result result = r->result;
+    for (size_t i = 0; i < steps->count; i++) {
+        steps->all[i].result = r->steps[i].result;
+    }
+    source->side.blobs->has_lost_one |= r->has_lost_blob;
     *reterr = r->why;
-    (void)munmap(r, sizeof *r + steps_size);
-    return st;
+    (void)munmap(r, size);
+    return result;
 }

@@ -3,15 +3,21 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
+#include <stdlib.h>
+#include <sys/xattr.h>
 #include <unistd.h>
 
 #include "cmd/common/progress.h"
+#include "cmd/share/cluster/script.h"
 #include "cmd/share/files/stage.h"
 #include "cmd/share/rules/obstacles.h"
+#include "lib/base/array.h"
 #include "lib/base/dir.h"
 #include "lib/base/file.h"
 #include "lib/base/safe_path.h"
 #include "lib/base/text.h"
+
+#define SMALL_BATCH 32 /* of paths, after one that was copied alone */
 
 static bool is_mount_point(const struct source *s, size_t root)
 {
@@ -87,29 +93,82 @@ static int copy_path(const struct side *s, const struct share_path *p,
     return side_create(s, at, &p->local, &access, NULL, NULL);
 }
 
+/* Copies as many of the paths as the text holds, and sets *count to that. */
+static int copy_batch(const struct source *s, const char *top,
+                      struct share_path *const *paths, size_t *count)
+{
+    scoped_script t = {0};
+    size_t added = 0;
+    int error = 0;
+    for (; added < *count && error == 0; added++) {
+        const struct share_path *p = paths[added];
+        const struct store_key key = {top, p->key,
+                                      p->local.kind == ENTRY_DIRECTORY};
+        /* A byte can take four characters, and a key is there twice. */
+        if (script_size(&t) + 4 * (p->local.size + 2 * PATH_MAX) >
+            SCRIPT_SIZE_MAX) {
+            break;
+        }
+        script_compare(&t, key, '=', 0);
+        error = script_put(&t, &s->side, key, &p->local, NULL);
+    }
+    *count = added;
+    error = error == 0 && added == 0 ? E2BIG : error;
+    error = error == 0 ? script_run(&t, s->mount, NULL) : error;
+    return error == EAGAIN ? EEXIST : error;
+}
+
+/* A batch is halved until the cluster accepts it, as in parts_publish(). */
+static int copy_paths(const struct source *s, int top,
+                      struct share_path *const *paths, size_t all)
+{
+    char key[PATH_MAX] = "";
+    const ssize_t size = fgetxattr(top, "user.keelfs.key", key, sizeof key - 1);
+    int error = size >= 0 ? 0 : errno;
+    if (size > 0 && key[size - 1] == '/') {
+        key[size - 1] = '\0';
+    }
+    for (size_t done = 0, count = all; done < all && error == 0;) {
+        count = count < all - done ? count : all - done;
+        error = copy_batch(s, key, paths + done, &count);
+        if (error == E2BIG && count > 1) {
+            count /= 2;
+            error = 0;
+            continue;
+        }
+        if (error == E2BIG) {
+            count = 1;
+            error = copy_path(&s->side, paths[done],
+                              (struct place){top, key_rest(paths[done]->key)});
+        }
+        done += count;
+        count = count > 1 ? 2 * count : SMALL_BATCH;
+        progress_moved(NULL, done, all);
+    }
+    return error;
+}
+
 /* Only root can enter `top` until its owners and mode are set, at the end. */
 static int fill(const struct source *s, const struct share_path *root,
                 enum share_owners owners, int top)
 {
     const struct ledger *l = s->side.ledger;
-    struct share_path *p = NULL;
-    uint64_t done = 0, all = 0;
+    struct share_path *p = NULL, **paths = NULL;
+    size_t count = 0, capacity = 0;
     int error = top >= 0 && fchmod(top, 0700) == 0 ? 0 : errno;
     if (error == 0) {
         error = owners_mark(top, owners);
         error = error == EOPNOTSUPP ? 0 : error; /* on stock etcd */
     }
     while ((p = ledger_next_below(l, root->key, p)) != NULL) {
-        all++;
-    }
-    while (error == 0 && (p = ledger_next_below(l, root->key, p)) != NULL) {
         if (p->local.kind != ENTRY_NONE &&
             !obstacle_is_too_large(l, &p->local)) {
-            error =
-                copy_path(&s->side, p, (struct place){top, key_rest(p->key)});
+            array_grow(paths, count, capacity);
+            paths[count++] = p;
         }
-        progress_moved(NULL, ++done, all);
     }
+    error = error == 0 ? copy_paths(s, top, paths, count) : error;
+    free((void *)paths);
     if (error == 0 && (fchown(top, root->local.uid, root->local.gid) != 0 ||
                        fchmod(top, root->local.mode) != 0)) {
         error = errno;
@@ -150,22 +209,51 @@ static int copy_beside(const struct source *s, const struct share_path *root,
     return error;
 }
 
+static int change_mark(const struct source *s, const char *from, const char *to)
+{
+    scoped_script t = {0};
+    script_change_mark(&t, s, from, to);
+    const int error = script_run(&t, s->mount, NULL);
+    return error == EAGAIN ? EEXIST : error;
+}
+
+/* A mount point cannot be replaced, and stock etcd renames only 60 keys at
+ * once. The mark keeps the other machines from a part of the files. */
+static int copy_in_place(const struct source *s, size_t i,
+                         enum share_owners owners)
+{
+    const char *machine = s->side.machine, *path = side_root(&s->side, i);
+    int error =
+        change_mark(s, strcmp(s->mark, machine) == 0 ? machine : "", machine);
+    if (error != 0) {
+        return error;
+    }
+    (void)mkdir(path, 0700); /* the mark may have created it */
+    error = fill(s, ledger_root(s->side.ledger, i), owners,
+                 side_open(AT_FDCWD, path, O_RDONLY | O_DIRECTORY, true));
+    if (error != 0 && error != EEXIST) {
+        seeding_undo(s, i);
+    }
+    const int ended = change_mark(s, machine, "");
+    return error != 0 ? error : ended;
+}
+
 static enum status copy(const struct source *s, size_t i,
                         enum share_owners owners, struct fault *reterr)
 {
     const struct share_path *root = ledger_root(s->side.ledger, i);
     int error;
     if (is_mount_point(s, i)) {
-        error = fill(s, root, owners, open(s->mount, O_RDONLY | O_CLOEXEC));
-        if (error != 0 && error != EEXIST) {
-            seeding_undo(s, i);
-        }
+        error = copy_in_place(s, i, owners);
     } else {
         const enum status st = make_parents(s, i, reterr);
         if (st != ST_OK) {
             return st;
         }
-        error = copy_beside(s, root, owners);
+        const bool may_be_too_many =
+            s->attrs.is_unsupported && root->local.kind == ENTRY_DIRECTORY;
+        error = may_be_too_many ? copy_in_place(s, i, owners)
+                                : copy_beside(s, root, owners);
     }
     const bool is_denied = error == EACCES || error == EROFS || error == EPERM;
     return error == 0

@@ -7,16 +7,21 @@
 #include <unistd.h>
 
 #include "cmd/share/cluster/change_log.h"
+#include "cmd/share/cluster/script.h"
 #include "cmd/share/cluster/source_list.h"
 #include "cmd/share/rules/obstacles.h"
 #include "lib/base/file.h"
 #include "lib/base/mount_table.h"
+#include "lib/base/path.h"
 #include "lib/base/safe_path.h"
 #include "lib/base/text.h"
 #include "lib/kv/accounts.h"
 #include "lib/kv/trial.h"
 
 #define PASSES_MAX 5 /* for files that change while they are read */
+/* Paths that one transaction reads. The second fits into --max-txn-ops. */
+#define BATCH_MAX   1024
+#define BATCH_SMALL 100
 
 /* --- the mount --- */
 
@@ -42,6 +47,19 @@ static bool read_number(const struct source *s, const char *name, int base,
     const bool is_read = getxattr(s->mount, name, text, sizeof text - 1) >= 0;
     *ret = strtoull(text, NULL, base);
     return is_read;
+}
+
+/* A mount of stock etcd accepts modes and attributes, but keeps them to itself.
+ */
+static bool read_kind_of_store(struct source *s)
+{
+    scoped_buf status = {0};
+    if (file_read(s->mount, ".keelfs/status", &status, NULL) != ST_OK) {
+        return false;
+    }
+    s->attrs.is_unsupported =
+        strstr(buf_text(&status), "\nattributes: local\n") != NULL;
+    return true;
 }
 
 /* A root is a file if one of its versions is. */
@@ -92,6 +110,20 @@ static enum status open_root(struct source *s, size_t i, struct fault *reterr)
     return ST_OK;
 }
 
+static const char *make_mark_key(struct source *s)
+{
+    const struct source_root *first = &s->roots[0];
+    const char *name = safe_path_last(first->key);
+    scoped_buf key = {0};
+    if (first->is_file) {
+        buf_printf(&key, "%.*s" MARK_NAME "-%.100s", (int)(name - first->key),
+                   first->key, name);
+    } else {
+        buf_printf(&key, "%s/" MARK_NAME, first->key);
+    }
+    return arena_text(&s->arena, buf_bytes(&key));
+}
+
 enum status source_open(struct source *s, struct fault *reterr)
 {
     enum status st = ST_OK;
@@ -100,6 +132,7 @@ enum status source_open(struct source *s, struct fault *reterr)
     }
     if (st == ST_OK) {
         const char *file = safe_path_last(side_root(&s->side, 0));
+        s->mark_key = make_mark_key(s);
         trial_attrs_init(&s->attrs, s->roots[0].directory,
                          s->roots[0].is_file ? file : NULL, s->side.machine);
     }
@@ -125,17 +158,31 @@ int source_watch(const struct source *s, int eventfd)
 
 /* --- reading paths; these functions return 0 or an errno --- */
 
-static void read_earlier(int fd, struct share_path *p)
+static void take_earlier(struct bytes value, struct share_path *p)
 {
-    uint8_t value[sizeof p->earlier.all];
-    const ssize_t size = fgetxattr(fd, KV_TRIAL_EARLIER, value, sizeof value);
-    for (ssize_t at = 0; at + 8 <= size; at += 8) {
-        versions_add(&p->earlier, get_u64(value + at));
+    p->earlier.count = 0;
+    for (size_t at = 0; at + 8 <= value.size; at += 8) {
+        versions_add(&p->earlier, get_u64(value.data + at));
     }
     if (p->earlier.count > 0 && p->earlier.all[p->earlier.count - 1] !=
                                     entry_fingerprint(p->key, &p->shared)) {
         p->earlier.count = 0;
     }
+}
+
+static void read_earlier(int fd, struct share_path *p)
+{
+    uint8_t value[sizeof p->earlier.all];
+    const ssize_t size = fgetxattr(fd, KV_TRIAL_EARLIER, value, sizeof value);
+    take_earlier((struct bytes){value, size > 0 ? (size_t)size : 0}, p);
+}
+
+/* Without a verdict of this cluster, each file's author matters (cmd-H4). */
+static bool needs_authors(const struct source *s)
+{
+    const struct verdict *v = &s->attrs.verdict;
+    return !s->attrs.is_unsupported &&
+           (v->serial == 0 || v->cluster != s->attrs.cluster);
 }
 
 /* docs/guides/AUTHORS.md has the fields. */
@@ -151,7 +198,6 @@ static bool is_by_plain_keelfs(int fd)
 
 static int read_attributes(const struct source *s, int fd, struct share_path *p)
 {
-    const struct verdict *v = &s->attrs.verdict;
     char revision[24] = "";
     if (p->revision == REVISION_UNKNOWN) {
         if (fgetxattr(fd, "user.keelfs.mod_revision", revision,
@@ -161,8 +207,7 @@ static int read_attributes(const struct source *s, int fd, struct share_path *p)
         }
         p->revision = strtoll(revision, NULL, 10);
     }
-    p->may_be_mirrored = (v->serial == 0 || v->cluster != s->attrs.cluster) &&
-                         is_by_plain_keelfs(fd);
+    p->may_be_mirrored = needs_authors(s) && is_by_plain_keelfs(fd);
     if (s->side.ledger->joined != 0 && !entry_equal(&p->shared, &p->base)) {
         read_earlier(fd, p);
     }
@@ -228,6 +273,81 @@ static int read_path(struct source *s, struct share_path *p, int64_t revision,
     return r.entry.kind == ENTRY_FILE ? read_attributes(s, r.fd, p) : 0;
 }
 
+/* Takes only an ordinary file that is still as it was listed. */
+static void take_stat(struct source *s, const struct listed_path *listed,
+                      const struct script_stat *found)
+{
+    struct share_path *p =
+        ledger_get(s->side.ledger, (const char *)listed->node.key.data);
+    struct entry e = {.kind = ENTRY_FILE,
+                      .mode = found->mode & 0777,
+                      .uid = found->uid,
+                      .gid = found->gid};
+    if (found->has_contents && found->revision == listed->revision &&
+        found->mode == (S_IFREG | e.mode) &&
+        blobs_put(s->side.blobs, buf_bytes(&found->contents), &e) == 0) {
+        s->changes++;
+        p->shared = e;
+        p->shared_obstacle = OBSTACLE_NONE;
+        p->revision = found->revision;
+        p->may_be_mirrored = false;
+        take_earlier(buf_bytes(&found->earlier), p);
+    }
+}
+
+static int read_batch(struct source *s, const struct listed_path **all,
+                      size_t count)
+{
+    scoped_script t = {0};
+    scoped_buf response = {0};
+    for (size_t i = 0; i < count; i++) {
+        const char *key = (const char *)all[i]->node.key.data;
+        script_stat(
+            &t,
+            (struct store_key){.top = s->roots[key_root(key)].key, .key = key},
+            true);
+    }
+    int error = script_run(&t, s->mount, &response);
+    const char *at = buf_text(&response);
+    for (size_t i = 0; i < count && error == 0; i++) {
+        scoped_script_stat found = {0};
+        error = script_next_stat(&at, &found) ? 0 : EIO;
+        if (error == 0) {
+            take_stat(s, all[i], &found);
+        }
+        if (s->on_path != NULL) {
+            s->on_path(s->arg);
+        }
+    }
+    return error;
+}
+
+/* Reading a file costs seven requests. What this leaves out, for whatever
+ * reason, read_path() reads afterwards. */
+static int read_in_batches(struct source *s, const struct source_list *list,
+                           size_t batch_max)
+{
+    const struct listed_path *batch[BATCH_MAX];
+    size_t count = 0;
+    int error = 0;
+    for (struct omap_node *n = omap_first(&list->paths);
+         n != NULL && error == 0;) {
+        const struct listed_path *listed = (struct listed_path *)n;
+        const struct share_path *p =
+            ledger_get(s->side.ledger, (const char *)n->key.data);
+        if (listed->revision > 0 && listed->revision != p->revision &&
+            !listed->is_directory && obstacle_of_key(p->key) == OBSTACLE_NONE) {
+            batch[count++] = listed;
+        }
+        n = omap_next(n);
+        if (count == batch_max || (n == NULL && count > 0)) {
+            error = read_batch(s, batch, count);
+            count = 0;
+        }
+    }
+    return error;
+}
+
 /* Counts the changes in s->changes. The root's revision is mostly due to the
  * trial attributes. */
 static int read_listed(struct source *s, const struct source_list *list,
@@ -245,6 +365,9 @@ static int read_listed(struct source *s, const struct source_list *list,
             p->shared = *ENTRY_MISSING;
             p->revision = REVISION_UNKNOWN;
         }
+    }
+    if (!needs_authors(s) && read_in_batches(s, list, BATCH_MAX) == E2BIG) {
+        (void)read_in_batches(s, list, BATCH_SMALL);
     }
     for (struct omap_node *n = omap_first(&list->paths);
          n != NULL && error == 0; n = omap_next(n)) {
@@ -326,6 +449,33 @@ static void expire(struct ledger *l)
     l->revision = 1;
 }
 
+/* A listed mark counts even if it has gone since, because the list does. */
+static int read_mark(struct source *s, const struct source_list *list)
+{
+    char path[PATH_MAX], machine[VERDICT_NAME_SIZE] = "";
+    scoped_buf value = {0};
+    int error = ENOENT;
+    if (list->mark != MARK_ABSENT) {
+        const int fd = side_open(
+            AT_FDCWD,
+            path_join(s->roots[0].directory, safe_path_last(s->mark_key), path),
+            O_RDONLY | O_NONBLOCK, true);
+        error = fd >= 0 ? file_read_rest(fd, &value, VERDICT_NAME_SIZE) : errno;
+        (void)close(fd);
+    }
+    if (error == 0 || list->mark == MARK_LISTED) {
+        verdict_name(buf_text(&value), machine);
+        if (!bytes_equal(bytes_of(machine), buf_bytes(&value))) {
+            verdict_name(MARK_UNKNOWN, machine);
+        }
+    }
+    s->changes += strcmp(machine, s->mark) != 0;
+    memcpy(s->mark, machine, sizeof machine);
+    const bool is_known = machine[0] != '\0' || side_is_missing(error) ||
+                          error == ESTALE || error == EACCES;
+    return is_known ? 0 : error;
+}
+
 static int read_once(struct source *s, bool *ret_has_changed,
                      struct buf *reterr_key)
 {
@@ -341,6 +491,7 @@ static int read_once(struct source *s, bool *ret_has_changed,
         expire(s->side.ledger);
         error = read_listed(s, &list, reterr_key);
     }
+    error = error == 0 ? read_mark(s, &list) : error;
     /* A verdict that is newer than the list may be about other files. */
     const struct verdict *v = &s->attrs.verdict;
     *ret_has_changed =
@@ -370,7 +521,8 @@ enum status source_refresh(struct source *s, struct fault *reterr)
     uint64_t stale_since = 0;
     bool has_changed = true;
     int error = 0;
-    if (!read_number(s, "user.keelfs.cluster_id", 16, &s->attrs.cluster)) {
+    if (!read_number(s, "user.keelfs.cluster_id", 16, &s->attrs.cluster) ||
+        !read_kind_of_store(s)) {
         return unreachable_mount(s, reterr);
     }
     s->has_read_attrs &= s->attrs.cluster == cluster;

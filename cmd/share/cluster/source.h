@@ -8,6 +8,11 @@
 #include "cmd/share/files/side.h"
 #include "lib/base/fault.h"
 
+/* The name of the mark (rules/parts.h), in the directory that has the trial
+ * attributes. For a first root that is a file, "-" and its name follow. */
+#define MARK_NAME    ".#keelfs-incomplete"
+#define MARK_UNKNOWN "_" /* for a mark that names no machine */
+
 struct source {
     struct side side;
     char mount[PATH_MAX];
@@ -18,6 +23,8 @@ struct source {
         bool is_file, is_first_of_directory;
     } roots[SHARE_ROOTS_MAX];
     struct arena arena;
+    const char *mark_key;
+    char mark[VERDICT_NAME_SIZE]; /* the machine that it names, or "" */
     struct trial_attrs attrs;
     bool has_read_attrs;
     int64_t attrs_revision; /* at that time */

@@ -12,7 +12,8 @@
 
 /* A key can be a file's and a directory's at once. The mount shows the latter.
  */
-static void add(struct source_list *to, struct bytes key, int64_t revision)
+static struct listed_path *add(struct source_list *to, struct bytes key,
+                               int64_t revision)
 {
     struct listed_path *p = (void *)omap_find(&to->paths, key);
     if (p == NULL) {
@@ -22,6 +23,7 @@ static void add(struct source_list *to, struct bytes key, int64_t revision)
         (void)omap_insert(&to->paths, &p->node);
     }
     p->revision = revision > p->revision ? revision : p->revision;
+    return p;
 }
 
 /* --- from the keys --- */
@@ -55,14 +57,14 @@ static void add_path(struct source_list *to, size_t root, const char *rest,
     while (rest[0] != '\0' && strcmp(rest, "/") != 0 &&
            obstacle_of_key(buf_text(&key)) == OBSTACLE_NONE) {
         const size_t size = strcspn(rest + 1, "/"), start = key.size + 1;
-        add(to, buf_bytes(&key), REVISION_NONE);
+        add(to, buf_bytes(&key), REVISION_NONE)->is_directory = true;
         put_name(&key, rest + 1, size);
         if (ignore_is_scratch(buf_text(&key) + start)) {
             return;
         }
         rest += size + 1;
     }
-    add(to, buf_bytes(&key), revision);
+    add(to, buf_bytes(&key), revision)->is_directory |= rest[0] != '\0';
 }
 
 static void note_key(void *arg, char *key, int64_t revision)
@@ -75,6 +77,9 @@ static void note_key(void *arg, char *key, int64_t revision)
                             : strlen(first);
     if (revision > l->list->newest_revision) {
         l->list->newest_revision = revision;
+    }
+    if (strcmp(key, s->mark_key) == 0) {
+        l->list->mark = MARK_LISTED;
     }
     if (strncmp(key, first, home) == 0 && strcmp(key + home, "/") == 0) {
         l->list->attrs_revision = revision;
@@ -100,7 +105,7 @@ static int walk(struct place at, struct buf *key, int depth,
         side_open(at.directory, at.name, O_RDONLY | O_DIRECTORY, depth == 0));
     int error = 0;
     if (dir.error != ENOENT) {
-        add(to, buf_bytes(key), REVISION_UNKNOWN);
+        (void)add(to, buf_bytes(key), REVISION_UNKNOWN);
     }
     dir_each (name, &dir) {
         buf_printf(key, "/%s", name);
@@ -141,6 +146,9 @@ static int list_directory(const struct source *s, const char *directory,
     const bool walks = failure == EFBIG || failure == EACCES ||
                        failure == EINVAL || side_is_missing(failure);
     int error = walks ? 0 : failure;
+    if (walks && strcmp(directory, s->roots[0].directory) == 0) {
+        to->mark = MARK_POSSIBLE;
+    }
     for (size_t i = 0; i < s->side.ledger->roots_count && error == 0; i++) {
         if (strcmp(s->roots[i].directory, directory) != 0) {
             continue;

@@ -10,6 +10,7 @@
 struct listed_path {
     struct omap_node node; /* by the ledger's key, which ends with a NUL */
     int64_t revision;
+    bool is_directory; /* or it is not known to be a file */
 };
 
 /* A zeroed struct is empty. It has the directories above each path too. */
@@ -18,6 +19,7 @@ struct source_list {
     struct omap paths;
     int64_t newest_revision; /* of all keys that were listed */
     int64_t attrs_revision;  /* of the marker that has the trial attributes */
+    enum { MARK_ABSENT, MARK_LISTED, MARK_POSSIBLE } mark;
 };
 
 /* Takes one request for each directory that holds roots. Where that fails, it

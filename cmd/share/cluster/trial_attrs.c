@@ -249,22 +249,15 @@ static int read_verdict(const struct trial_attrs *attrs, int fd,
 
 static int read_once(struct trial_attrs *attrs, int fd)
 {
-    char name[XATTR_NAME_MAX];
     scoped_buf names = {0};
     struct trial_attrs now = {.directory = attrs->directory,
                               .machine = attrs->machine,
                               .cluster = attrs->cluster,
+                              .is_unsupported = attrs->is_unsupported,
                               .verdict.serial =
                                   fd >= 0 ? attrs->verdict.serial : 0};
     memcpy(now.prefix, attrs->prefix, sizeof now.prefix);
     int error = fd >= 0 ? read_verdict(attrs, fd, &names, &now.verdict) : 0;
-    if (fd >= 0 && error == 0 && now.verdict.serial == 0) {
-        /* No attribute has this name, so nothing is written. */
-        now.is_unsupported =
-            fsetxattr(fd, verdict_attribute(attrs, &now.verdict, name), "", 0,
-                      XATTR_REPLACE) != 0 &&
-            errno == EOPNOTSUPP;
-    }
     error = error == 0 ? read_records(attrs, fd, &names, &now) : error;
     const unsigned lane = verdict_lane(attrs->machine, now.others_count);
     now.turn = now.verdict;
@@ -281,6 +274,9 @@ static int read_once(struct trial_attrs *attrs, int fd)
 int trial_attrs_read(struct trial_attrs *attrs)
 {
     enum { ATTEMPTS_MAX = 10 };
+    if (attrs->is_unsupported) {
+        return read_once(attrs, -1);
+    }
     scoped_place home = open_home(attrs);
     int error = home.directory >= 0 || side_is_missing(errno) ? ENODATA : errno;
     for (int i = 0; i < ATTEMPTS_MAX && error == ENODATA; i++) {
@@ -424,7 +420,7 @@ int trial_attrs_replace(const struct trial_attrs *attrs,
 
 void trial_attrs_begin(struct trial_attrs *attrs)
 {
-    if (trial_attrs_read(attrs) == 0 &&
+    if (!attrs->is_unsupported && trial_attrs_read(attrs) == 0 &&
         (attrs->verdict.serial == 0 ||
          attrs->verdict.cluster != attrs->cluster)) {
         (void)trial_attrs_claim(

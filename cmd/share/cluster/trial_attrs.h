@@ -13,17 +13,18 @@
 
 struct trial_attrs {
     const char *directory, *machine;
-    char prefix[32];  /* of its attributes, with the scope */
-    uint64_t cluster; /* the caller sets it */
+    char prefix[32]; /* of its attributes, with the scope */
+    /* The caller sets these two. */
+    uint64_t cluster;
+    bool is_unsupported; /* on stock etcd, no other mount would see them */
 
     /* The results of trial_attrs_read(). */
     struct verdict verdict;
     struct verdict turn; /* the record of this machine's lane */
     struct machine_record *others;
     size_t others_count;
-    struct buf names;    /* of the records, in that order, each with a NUL */
-    struct buf own;      /* likewise, of this machine's */
-    bool is_unsupported; /* as on stock etcd */
+    struct buf names; /* of the records, in that order, each with a NUL */
+    struct buf own;   /* likewise, of this machine's */
 };
 
 /* `file` is the name of the share's first root if that is a file, or NULL. The

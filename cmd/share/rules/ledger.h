@@ -182,7 +182,16 @@ enum lost_cause {
     /* These end by themselves, and are not stored. */
     LOST_LOCAL_ROOT,
     LOST_DISPLACED,
+    LOST_TAKEN_BACK, /* see parts_were_taken_back() */
     LOST_SHARED_ROOT
+};
+
+/* How far an edit in parts (parts.h) has come. The ledger stores the numbers.
+ */
+enum publishing {
+    PUBLISHING_NOT,
+    PUBLISHING_BEGUN, /* the cluster may have some parts */
+    PUBLISHING_PARTLY /* it has, and their paths' bases have moved */
 };
 
 /* A failure is not repeated until the files or the service have changed. */
@@ -215,6 +224,7 @@ struct ledger {
     bool has_had_service;
     bool needs_reload;  /* nobody knows which files the service has */
     bool needs_restart; /* it runs on files from before the join */
+    enum publishing publishing;
     struct failure own_failure, shared_failure;
     uint64_t known_bad; /* the stamp of edits that have failed elsewhere */
 };

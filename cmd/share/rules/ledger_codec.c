@@ -19,6 +19,7 @@ enum {
 };
 enum { HAS_DISPLACED = 1 };
 enum { HAS_HAD_SERVICE = 1, NEEDS_RELOAD = 2, NEEDS_RESTART = 4 };
+#define PUBLISHING_SHIFT 6 /* in the same byte */
 
 void ledger_seal(struct buf *data)
 {
@@ -127,7 +128,8 @@ void ledger_encode(const struct ledger *l, struct buf *to)
     write_u8(to, (uint8_t)(l->has_displaced ? LOST_OLD_FILES : l->lost));
     write_u8(to, HAS_HAD_SERVICE * l->has_had_service |
                      NEEDS_RELOAD * l->needs_reload |
-                     NEEDS_RESTART * l->needs_restart);
+                     NEEDS_RESTART * l->needs_restart |
+                     (uint8_t)(l->publishing << PUBLISHING_SHIFT));
     write_failure(to, &l->own_failure);
     write_failure(to, &l->shared_failure);
     write_u64(to, l->known_bad);
@@ -238,6 +240,7 @@ static void read_fields(struct reader *r, struct ledger *l)
     l->has_had_service = (flags & HAS_HAD_SERVICE) != 0;
     l->needs_reload = (flags & NEEDS_RELOAD) != 0;
     l->needs_restart = (flags & NEEDS_RESTART) != 0;
+    l->publishing = (flags >> PUBLISHING_SHIFT) % (PUBLISHING_PARTLY + 1);
     read_failure(r, &l->own_failure);
     read_failure(r, &l->shared_failure);
     l->known_bad = read_u64(r);

@@ -104,7 +104,7 @@ static enum phase phase_read(struct round *r)
     }
     /* An outage is nobody's silence. */
     m->verdict.at_ns = m->turn.at_ns = 0;
-    m->version_ns = m->editing_ns = m->queued_ns = 0;
+    m->version_ns = m->mark_ns = m->editing_ns = m->queued_ns = 0;
     r->result = ROUND_FAILED;
     return PHASE_END;
 }
@@ -488,27 +488,40 @@ static enum phase phase_take_back(struct round *r)
 
 /* --- publishing, and the end of the claim --- */
 
+static bool is_publishable(const struct share_path *p)
+{
+    const bool is_edit = p->state == PATH_EDITED || p->state == PATH_MERGED;
+    return is_edit && p->hold < HOLD_LONG &&
+           entry_equal(&p->base, &p->shared) &&
+           !entry_equal(&p->tried, &p->shared);
+}
+
+/* One step without a place in the cluster would hold all others back. */
+static bool has_place(struct ledger *l, const struct share_path *p)
+{
+    bool has = true;
+    if (p->tried.kind != ENTRY_NONE) {
+        while (has && (p = ledger_parent(l, p)) != NULL) {
+            has = (is_publishable(p) ? p->tried : p->shared).kind ==
+                  ENTRY_DIRECTORY;
+        }
+    }
+    return has;
+}
+
 static bool publish(struct round *r)
 {
     struct share_world *w = r->world;
     ledger_each(p, r->ledger)
     {
-        const bool is_edit = p->state == PATH_EDITED || p->state == PATH_MERGED;
-        if (is_edit && p->hold < HOLD_LONG &&
-            entry_equal(&p->base, &p->shared) &&
-            !entry_equal(&p->tried, &p->shared)) {
-            steps_add(&r->published, p, &p->shared, &p->tried);
+        if (is_publishable(p) && has_place(r->ledger, p)) {
+            steps_add_atomic(&r->published, p, &p->shared, &p->tried);
         }
     }
     steps_sort(&r->published);
+    const bool is_due = r->published.count > 0 || w->facts.mark[0] != '\0';
     const bool is_sent =
-        r->published.count == 0 || w->publish(w, &r->published);
-    for (size_t i = 0; i < r->published.count; i++) {
-        const struct step *s = &r->published.all[i];
-        if (s->result != STEP_SKIPPED) {
-            ledger_agree(r->ledger, ledger_get(r->ledger, s->key), &s->to);
-        }
-    }
+        !is_due || parts_publish(w, &r->published) != PART_FAILED;
     w->backoff_ns = is_sent ? 0 : 2 * w->backoff_ns + BACKOFF_MIN_NS;
     if (w->backoff_ns > BACKOFF_MAX_NS) {
         w->backoff_ns = BACKOFF_MAX_NS;

@@ -5,8 +5,7 @@
 #ifndef CMD_SHARE_RULES_ROUND_H
 #define CMD_SHARE_RULES_ROUND_H
 
-#include "cmd/share/rules/rules.h"
-#include "cmd/share/rules/steps.h"
+#include "cmd/share/rules/parts.h"
 
 enum claim_result { CLAIM_WON, CLAIM_LOST, CLAIM_REFUSED };
 
@@ -41,7 +40,8 @@ struct share_world {
     /* Stores this machine's record, or with NULL removes it. */
     void (*store_record)(struct share_world *w,
                          const struct machine_record *record);
-    bool (*publish)(struct share_world *w, struct steps *steps);
+    /* Carries out all steps of the part, or none. */
+    enum part_result (*publish)(struct share_world *w, const struct part *part);
 
     struct ledger ledger;
     struct memory memory;

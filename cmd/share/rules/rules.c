@@ -5,6 +5,7 @@
 #include "cmd/share/rules/identity.h"
 #include "cmd/share/rules/obstacles.h"
 #include "cmd/share/rules/own_writes.h"
+#include "cmd/share/rules/parts.h"
 #include "cmd/share/rules/path_rules.h"
 #include "lib/base/must.h"
 #include "lib/base/text.h"
@@ -194,7 +195,10 @@ static enum lost_cause find_missing_root(struct reconciler *r, size_t i)
         base < 2 || r->memory->forced != REQUEST_NONE || local + shared == 0;
     const bool has_other_kind =
         root->base.kind != ENTRY_NONE && root->local.kind != root->shared.kind;
-    if (root->shared.kind == ENTRY_NONE || (shared == 0 && !may_be_empty) ||
+    /* The first parts of an edit can remove all files. */
+    const bool is_emptied =
+        shared == 0 && !may_be_empty && r->facts->mark[0] == '\0';
+    if (root->shared.kind == ENTRY_NONE || is_emptied ||
         (has_other_kind && root->shared.kind != root->base.kind)) {
         return LOST_SHARED_ROOT;
     }
@@ -224,6 +228,9 @@ static enum lost_cause find_loss(struct reconciler *r)
     }
     if (lost == LOST_NOT && r->ledger->has_displaced) {
         lost = LOST_DISPLACED;
+    }
+    if (parts_were_taken_back(r->ledger, r->facts) && lost == LOST_NOT) {
+        lost = LOST_TAKEN_BACK;
     }
     return lost != LOST_NOT ? lost : r->ledger->lost;
 }
@@ -326,8 +333,10 @@ static void let_local_side_win(struct reconciler *r, bool was_displaced)
 {
     struct ledger *l = r->ledger;
     const bool is_lost = was_displaced || find_loss(r) != LOST_NOT;
-    const bool refuses_incoming = r->decision.judged == FILES_BAD ||
+    const bool has_mark = r->facts->mark[0] != '\0';
+    const bool refuses_incoming = has_mark || r->decision.judged == FILES_BAD ||
                                   outcome_is_bad(l->shared_failure.outcome);
+    l->publishing = has_mark ? PUBLISHING_PARTLY : l->publishing;
     paths_classify(l, r->facts);
     ledger_each(p, l)
     {
@@ -347,7 +356,9 @@ static void take_request(struct reconciler *r)
     struct ledger *l = r->ledger;
     const enum share_request request = r->memory->request;
     r->memory->request = REQUEST_NONE;
-    if (request == REQUEST_NONE ||
+    const bool would_take_half =
+        request == REQUEST_RESET && r->facts->mark[0] != '\0';
+    if (request == REQUEST_NONE || would_take_half ||
         !has_all_roots(l, request == REQUEST_PUBLISH)) {
         return;
     }
@@ -440,6 +451,17 @@ static bool is_held(struct reconciler *r, const struct verdict *v,
 static bool is_claimed_elsewhere(struct reconciler *r)
 {
     return is_held(r, &r->facts->verdict, &r->memory->verdict);
+}
+
+/* Whether another machine is still at work on the parts of its edit. */
+static bool awaits_parts(struct reconciler *r)
+{
+    const struct facts *f = r->facts;
+    struct memory *m = r->memory;
+    track_since(&m->mark_ns, f->mark[0] != '\0', f->now_ns);
+    return m->mark_ns != 0 && strcmp(f->mark, f->machine) != 0 &&
+           (is_claimed_elsewhere(r) || !has_come(r, m->mark_ns + DEAD_NS) ||
+            !has_come(r, m->version_ns + DEAD_NS));
 }
 
 static bool has_last_verdict(const struct facts *f)
@@ -630,10 +652,16 @@ static void choose_actions(struct reconciler *r)
     decision->plan.loads = installs               ? LOADS_INCOMING
                            : is_stale && may_load ? LOADS_LOCAL
                                                   : LOADS_NOTHING;
-    decision->plan.publishes =
-        decision->has_edits && (!has_failed || installs) &&
-        (decision->counts[PATH_EDITED] > 0 || installs) &&
-        !decision->may_be_standby && has_come(r, r->memory->publish_ns);
+    const bool has_news = decision->has_edits && (!has_failed || installs) &&
+                          (decision->counts[PATH_EDITED] > 0 || installs);
+    /* The rest of this machine's edit may have been undone, or be in conflict.
+     */
+    const bool ends_mark = r->facts->mark[0] != '\0' && !has_failed &&
+                           !outcome_is_bad(l->shared_failure.outcome) &&
+                           (!is_stale || may_load);
+    decision->plan.publishes = (has_news || ends_mark) &&
+                               !decision->may_be_standby &&
+                               has_come(r, r->memory->publish_ns);
 }
 
 /* Files with a good verdict still go to one machine at a time, until one has
@@ -739,6 +767,10 @@ static enum share_state plan_round(struct reconciler *r)
     if (is_writing) {
         return SHARE_WRITING;
     }
+    if (r->facts->mark[0] != '\0' &&
+        !parts_are_own(r->ledger, r->memory, r->facts)) {
+        return awaits_parts(r) ? SHARE_WAITING : SHARE_BLOCKED;
+    }
     r->ledger->needs_restart &= r->has_incoming;
     decision->is_known_bad = is_known_bad(r);
     if (decision->is_known_bad) {
@@ -758,9 +790,10 @@ static enum share_state plan_round(struct reconciler *r)
     if ((r->has_incoming || awaits_load) && !is_refused(r)) {
         return SHARE_WAITING;
     }
-    const bool differs =
-        r->has_incoming || r->has_arrived || decision->has_edits ||
-        decision->counts[PATH_CONFLICT] > 0 || decision->counts[PATH_BUSY] > 0;
+    const bool differs = r->has_incoming || r->has_arrived ||
+                         decision->has_edits || r->facts->mark[0] != '\0' ||
+                         decision->counts[PATH_CONFLICT] > 0 ||
+                         decision->counts[PATH_BUSY] > 0;
     return differs ? SHARE_BLOCKED : SHARE_IDLE;
 }
 
@@ -772,9 +805,13 @@ static enum share_state reconcile(struct reconciler *r)
         return SHARE_UNINSTALLED;
     }
     l->has_had_service = r->facts->service != SERVICE_MISSING;
+    /* A command's preview is a first look, and shows the worst case. */
+    const bool is_first_look = !r->memory->has_looked;
     rules_join(l, r->memory, r->facts);
     observe_verdict(r);
-    take_request(r);
+    if (!awaits_parts(r) || is_first_look) {
+        take_request(r);
+    }
     r->decision.may_be_standby = may_be_standby(r);
     r->decision.lost = find_loss(r);
     if (r->decision.lost != LOST_NOT) {

@@ -54,6 +54,8 @@ struct facts {
     const struct machine_record *others;
     size_t others_count;
     enum claim_right right;
+    /* The machine whose edit is incomplete in the cluster (parts.h), or "". */
+    char mark[VERDICT_NAME_SIZE];
 
     /* Merges the three versions of a file by lines, and sets the size and hash
      * in *ret. Returns false if they conflict. */
@@ -84,6 +86,7 @@ struct memory {
     struct last_heartbeat verdict, turn;
     int64_t version_ns; /* when the shared files were last seen to change */
     uint64_t version;
+    int64_t mark_ns;   /* since when the source has had a mark, or 0 */
     int64_t queued_ns; /* since when a restart has awaited its turn, or 0 */
     bool has_tried_environment; /* the daemon may have other variables */
     int64_t writing_ns; /* since when a differing file has been open, or 0 */

@@ -48,6 +48,12 @@ void steps_add(struct steps *to, struct share_path *p, const struct entry *from,
     add_step(to, p, takes_two ? &between : from, now);
 }
 
+void steps_add_atomic(struct steps *to, struct share_path *p,
+                      const struct entry *from, const struct entry *now)
+{
+    (are_directories(from, now) ? steps_add : add_step)(to, p, from, now);
+}
+
 /* A directory gets wider rights only once its files have their narrower ones.
  */
 enum step_rank { RANK_REMOVE, RANK_CHANGE, RANK_OPEN };

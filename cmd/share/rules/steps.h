@@ -12,7 +12,8 @@ enum step_result {
 };
 
 /* Replaces one version of a path by another. If `from` or `to` is a directory,
- * the other one is a directory too, or missing. */
+ * the other one is a directory too, or missing, except after
+ * steps_add_atomic(). */
 struct step {
     const char *key;
     struct entry from, to;
@@ -31,6 +32,10 @@ struct steps {
  * directory both loses and gains rights. */
 void steps_add(struct steps *to, struct share_path *p, const struct entry *from,
                const struct entry *now);
+/* The same for a transaction, in which one step can replace a directory by a
+ * file, or the reverse. */
+void steps_add_atomic(struct steps *to, struct share_path *p,
+                      const struct entry *from, const struct entry *now);
 void steps_sort(struct steps *steps);
 
 #endif

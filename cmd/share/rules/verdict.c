@@ -68,6 +68,14 @@ void verdict_format(const struct verdict *v, struct buf *to)
     }
 }
 
+void verdict_hold_back(struct verdict *v, const char *machine)
+{
+    v->outcome = OUTCOME_TIMED_OUT;
+    v->version = (struct share_version){.revision = INT64_MAX};
+    v->is_confirmed = false;
+    verdict_name(machine, v->machine);
+}
+
 static struct bytes take_word(const char **text)
 {
     const struct bytes word = {(const uint8_t *)*text, strcspn(*text, " ")};
@@ -119,6 +127,10 @@ void verdict_parse(const char *text, struct verdict *ret)
             v.outcome = OUTCOME_NONE;
         }
         v.tries_edit = bytes_equal(take_word(&text), bytes_of(KV_TRIAL_EDIT));
+    }
+    if (v.version.revision == INT64_MAX) {
+        v.outcome = OUTCOME_NONE;
+        v.version.revision = 0;
     }
     *ret = v;
 }

@@ -57,6 +57,10 @@ void verdict_format(const struct verdict *v, struct buf *to);
 /* Keeps the lane and serial. A malformed value counts as OUTCOME_NONE. */
 void verdict_parse(const char *text, struct verdict *ret);
 
+/* Stands for the mark of that machine (parts.h) in the eyes of 0.12.0, which
+ * takes it for a bad verdict on all files. verdict_parse() finds no verdict. */
+void verdict_hold_back(struct verdict *v, const char *machine);
+
 /* Returns the lane in which the machine restarts its service, given the number
  * of other machines. A small fleet has only the verdict's. */
 unsigned verdict_lane(const char *machine, size_t others);

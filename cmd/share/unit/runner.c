@@ -94,10 +94,19 @@ static void note_write(struct runner *r, int error)
     }
 }
 
+static struct verdict with_mark(const struct runner *r, struct verdict v)
+{
+    if (r->source.mark[0] != '\0' && v.lane == 0) {
+        verdict_hold_back(&v, r->source.mark);
+    }
+    return v;
+}
+
 static enum claim_result claim(struct share_world *w, const struct verdict *v)
 {
     struct runner *r = runner_of(w);
-    const int error = trial_attrs_claim(&r->source.attrs, v);
+    const struct verdict written = with_mark(r, *v);
+    const int error = trial_attrs_claim(&r->source.attrs, &written);
     note_write(r, error);
     if (error != 0) {
         return is_refusal(error) ? CLAIM_REFUSED : CLAIM_LOST;
@@ -113,7 +122,8 @@ static void beat(struct runner *r)
 {
     if (r->beat_ns != 0 && job_now_ns() >= r->beat_ns) {
         r->claim.beats++;
-        r->beat_ns = trial_attrs_replace(&r->source.attrs, &r->claim) == 0
+        const struct verdict written = with_mark(r, r->claim);
+        r->beat_ns = trial_attrs_replace(&r->source.attrs, &written) == 0
                          ? job_now_ns() + BEAT_NS
                          : 0;
     }
@@ -122,7 +132,7 @@ static void beat(struct runner *r)
 static void release(struct share_world *w, const struct verdict *v)
 {
     struct runner *r = runner_of(w);
-    struct verdict last = *v;
+    struct verdict last = with_mark(r, *v);
     const bool is_last =
         v->lane == r->claim.lane && v->serial == r->claim.serial;
     last.beats = (is_last ? r->claim.beats : v->beats) + 1;
@@ -303,6 +313,7 @@ static bool read_shared(struct share_world *w)
     if (attrs->is_unsupported) {
         keep_local_access(&w->ledger);
     }
+    memcpy(w->facts.mark, r->source.mark, sizeof w->facts.mark);
     w->facts.cluster = attrs->cluster;
     w->facts.verdict = attrs->verdict;
     w->facts.turn = attrs->turn;
@@ -442,20 +453,28 @@ static bool take_back(struct share_world *w)
     return succeeds(r, journal_take_back(&r->records, &why), &why);
 }
 
-static bool publish(struct share_world *w, struct steps *steps)
+static enum part_result publish(struct share_world *w, const struct part *part)
 {
     struct runner *r = runner_of(w);
     r->is_source_due = true;
-    if (!keep_copies(r, &r->source.side, steps)) {
-        return false;
+    if (part->new_mark[0] != '\0' && r->source.mark[0] == '\0') {
+        verdict_name(part->new_mark, r->source.mark);
+        r->beat_ns = r->beat_ns != 0 ? job_now_ns() : 0;
+        beat(r); /* so with_mark() precedes the first part */
     }
-    if (publisher_run(&r->source.side, steps, pause_briefly, r,
-                      &r->unpublished) != ST_OK) {
-        return false;
+    if (!keep_copies(r, &r->source.side, &part->steps)) {
+        return PART_FAILED;
     }
-    r->unpublished.text[0] = '\0';
-    log_steps(&w->ledger, "published", steps);
-    return true;
+    struct fault why;
+    const enum part_result result =
+        publisher_run(&r->source, part, pause_briefly, r, &why);
+    if (result == PART_FAILED) {
+        r->unpublished = why;
+    } else if (result == PART_PUBLISHED) {
+        r->unpublished.text[0] = '\0';
+        log_steps(&w->ledger, "published", &part->steps);
+    }
+    return result;
 }
 
 /* --- the service --- */

@@ -164,6 +164,8 @@ static void add_loss(struct phrases *p, const struct decision *d)
     static const char *const causes[] = {
         [LOST_OLD_FILES] = "its files here are older than its records",
         [LOST_OLD_LEDGER] = "its records here are older than its files",
+        [LOST_TAKEN_BACK] = "another machine has ended an edit of which this "
+                            "one had published only a part",
         [LOST_OLD_CLUSTER] =
             "the cluster or its copy was restored or replaced"};
     const char *path = p->runner->world.ledger.roots[d->lost_root].local;
@@ -525,6 +527,24 @@ static void add_unpublished(struct phrases *p)
                   p->command));
 }
 
+static void add_incomplete(struct phrases *p)
+{
+    const struct share_world *w = &p->runner->world;
+    const bool is_waiting = w->decision.state == SHARE_WAITING ||
+                            w->decision.state == SHARE_WRITING;
+    if (w->facts.mark[0] != '\0' && !is_waiting) {
+        add(p, SHARE_STALLED,
+            say(p,
+                "%s has published only a part of an edit of the shared service "
+                "%s, so no other machine gets or shares changes",
+                w->facts.mark, p->name),
+            say(p,
+                "let the share on %s finish; or give all machines this one's "
+                "files: %s --publish",
+                w->facts.mark, p->command));
+    }
+}
+
 void warnings_of_decision(struct runner *r, struct buf *to)
 {
     const struct decision *d = &r->world.decision;
@@ -533,6 +553,7 @@ void warnings_of_decision(struct runner *r, struct buf *to)
     if (d->state == SHARE_LOST) {
         add_loss(&p, d);
     } else if (d->state != SHARE_UNINSTALLED) {
+        add_incomplete(&p);
         const size_t size = to->size;
         add_own_failure(&p);
         if (to->size == size) {

@@ -91,6 +91,7 @@ struct machine {
     bool is_in_round, has_event;
     bool is_dead; /* every step fails without an effect until it restarts */
     bool is_cut;
+    bool has_read_half; /* of another machine's edit, when it last looked */
     enum claim_right right;
 
     struct tree files;
@@ -126,6 +127,7 @@ struct cluster {
     bool is_standby;
     int64_t revision;
     struct verdict verdict, second_lane;
+    char mark[VERDICT_NAME_SIZE];
     struct machine_record records[MACHINES]; /* without a name if missing */
 };
 
@@ -147,9 +149,14 @@ struct simulation {
     bool loses_unsynced_data; /* when a storm switches a machine off */
     bool has_requests;        /* --publish may have spread a daemon's lines */
     bool restarts;            /* the service cannot reload */
-    size_t bystanders;        /* machines that have only a record */
-    size_t most_interrupted;  /* services at one time */
-    uint64_t actions;         /* counts what an idle share must not do */
+    size_t steps_max;         /* of a transaction; 0 for no limit */
+    /* One edit has put this line into `whole_count` files. */
+    size_t whole_line, whole_count;
+    /* After so many more parts, their machine loses power; 0 for never. */
+    size_t parts_until_cut;
+    size_t bystanders;       /* machines that have only a record */
+    size_t most_interrupted; /* services at one time */
+    uint64_t actions;        /* counts what an idle share must not do */
     uint64_t loads;
     char failure[200]; /* the first one */
 };

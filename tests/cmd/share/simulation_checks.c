@@ -32,7 +32,8 @@ static bool has_reason(const struct machine *m)
 {
     const struct decision *d = &m->world.decision;
     const struct ledger *l = &m->world.ledger;
-    return d->counts[PATH_CONFLICT] + d->counts[PATH_BUSY] +
+    return m->world.facts.mark[0] != '\0' ||
+           d->counts[PATH_CONFLICT] + d->counts[PATH_BUSY] +
                    d->counts[PATH_STUCK] >
                0 ||
            (d->may_be_standby && d->has_edits) || d->is_known_bad ||

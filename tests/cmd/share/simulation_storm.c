@@ -190,6 +190,7 @@ void storm(enum weather weather)
     }
     sim.has_faults = true;
     sim.is_distant = pick(4) == 0;
+    sim.steps_max = pick(3);
     for (size_t left = 3 + pick(30); left > 0; left--) {
         struct machine *m = pick_machine();
         const size_t dice = pick(16 + 6 * (size_t)weather);

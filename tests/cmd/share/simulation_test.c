@@ -76,6 +76,72 @@ static void story_of_one_edit(void)
     require(sim.actions == actions, "a restart of an idle share has effects");
 }
 
+/* The editor loses power after one of the parts, and is then out of reach. */
+static struct machine *interrupt_an_edit(void)
+{
+    static const enum path files[] = {AT_A, AT_B, AT_SECOND_ROOT, AT_D_X,
+                                      AT_D_E_Z};
+    struct machine *editor = pick_machine();
+    const bool has_trials = pick(2) == 0;
+    each_machine(m)
+    {
+        m->right = has_trials ? CLAIM_ALLOWED : CLAIM_UNSUPPORTED;
+    }
+    sim.steps_max = 1 + pick(2);
+    sim.parts_until_cut = 1 + pick(2);
+    sim.whole_line = line_new(LINE_GOOD, 0);
+    sim.whole_count = count_of(files);
+    for (size_t i = 0; i < count_of(files); i++) {
+        user_write(editor, files[i], 0, (uint16_t)sim.whole_line);
+    }
+    simulate(60 * SECOND_NS);
+    require(editor->is_cut, "the edit is not published");
+    machine_cut_power(editor);
+    each_machine(m)
+    {
+        require(m == editor || (state_of(m) == SHARE_BLOCKED &&
+                                m->world.facts.mark[0] != '\0'),
+                "machine %zu does not warn of half an edit", m->index);
+    }
+    return editor;
+}
+
+static void story_of_an_interrupted_edit(void)
+{
+    struct machine *editor = interrupt_an_edit();
+    user_request(&sim.machines[(editor->index + 1) % MACHINES], REQUEST_RESET);
+    simulate(30 * SECOND_NS);
+    sim.parts_until_cut = pick(2); /* once more */
+    for (int i = 0; i < 2; i++) {
+        machine_connect(editor, true);
+        simulate(60 * SECOND_NS);
+    }
+    settle_in_agreement();
+    require_everywhere(AT_A, sim.whole_line, true);
+}
+
+/* The editor may have seen its first parts in the cluster before it is gone. */
+static void story_of_an_abandoned_edit(void)
+{
+    struct machine *editor = interrupt_an_edit();
+    if (pick(2) == 0) {
+        sim.steps_max = sim.parts_until_cut = 1;
+        machine_connect(editor, true);
+        simulate(60 * SECOND_NS);
+    }
+    struct machine *other = &sim.machines[(editor->index + 1) % MACHINES];
+    const bool is_incomplete = sim.cluster.mark[0] != '\0';
+    user_request(other, REQUEST_PUBLISH);
+    simulate(60 * SECOND_NS);
+    require(state_of(other) == SHARE_IDLE, "--publish does not end the mark");
+    require(text_has(text_of(&sim.cluster.files.at[AT_A].entry),
+                     sim.whole_line) != is_incomplete,
+            "--publish leaves the first part");
+    machine_connect(editor, true);
+    settle();
+    resolve();
+}
+
 static void require_one_victim(size_t line)
 {
     const unsigned victims = sim.lines[line].victims;
@@ -896,6 +962,16 @@ TEST(simulation, power_cut)
 TEST(simulation, power_cuts_with_faults)
 {
     run(story_of_power_cuts_with_faults, 50);
+}
+
+TEST(simulation, interrupted_edit)
+{
+    run(story_of_an_interrupted_edit, 20);
+}
+
+TEST(simulation, abandoned_edit)
+{
+    run(story_of_an_abandoned_edit, 20);
 }
 
 TEST(simulation, old_ledger)

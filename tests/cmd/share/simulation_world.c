@@ -145,6 +145,9 @@ static bool read_shared(struct share_world *w)
         p->may_be_mirrored = c->is_standby;
         p->earlier = c->files.at[at].earlier;
     }
+    memcpy(w->facts.mark, c->mark, sizeof c->mark);
+    m->has_read_half =
+        c->mark[0] != '\0' && strcmp(c->mark, w->facts.machine) != 0;
     return true;
 }
 
@@ -205,6 +208,8 @@ static bool install(struct share_world *w, struct steps *steps)
         return false;
     }
     trace(m, "installs");
+    require(!m->has_read_half || w->memory.forced == REQUEST_PUBLISH,
+            "machine %zu installs from an incomplete edit", m->index);
     must(m->journal_count == 0 && steps->count <= count_of(m->journal));
     sim.actions++;
     keep_copies(steps);
@@ -225,6 +230,17 @@ static bool install(struct share_world *w, struct steps *steps)
     return true;
 }
 
+static void require_whole_edit(const struct machine *m)
+{
+    size_t count = 0;
+    each_path(p)
+    {
+        count += text_has(text_of(&m->files.at[p].entry), sim.whole_line);
+    }
+    require(count == 0 || count == sim.whole_count,
+            "machine %zu keeps half an edit", m->index);
+}
+
 static bool commit(struct share_world *w)
 {
     struct machine *m = machine_of(w);
@@ -232,6 +248,7 @@ static bool commit(struct share_world *w)
         return false;
     }
     trace(m, "commits");
+    require_whole_edit(m);
     m->journal_count = 0;
     return true;
 }
@@ -484,34 +501,53 @@ static void require_publishable(const struct machine *m, const struct step *s)
     }
 }
 
-static bool publish(struct share_world *w, struct steps *steps)
+/* Leaves the cluster as it was unless all steps can be carried out. */
+static bool commit_part(struct machine *m, const struct part *part)
 {
-    struct machine *m = machine_of(w);
-    sim.actions++;
-    if (!step(m) || m->right == CLAIM_DENIED) {
-        return false;
-    }
-    trace(m, "publishes");
-    require(!sim.cluster.is_standby, "a standby gets a file");
-    keep_copies(steps);
-    for (size_t i = 0; i < steps->count; i++) {
-        struct step *s = &steps->all[i];
-        if (!remote_step(m)) {
-            return false;
-        }
+    const struct cluster before = sim.cluster;
+    bool is_current = strcmp(sim.cluster.mark, part->old_mark) == 0;
+    for (size_t i = 0; i < part->steps.count && is_current; i++) {
+        struct step *s = &part->steps.all[i];
         require_publishable(m, s);
-        const enum step_result result = tree_change(NULL, change_of(s));
-        if (result == STEP_DONE && s->to.kind == ENTRY_FILE &&
+        s->result = tree_change(NULL, change_of(s));
+        is_current = s->result != STEP_SKIPPED;
+        if (s->result == STEP_DONE && s->to.kind == ENTRY_FILE &&
             s->earlier != NULL) {
             sim.cluster.files.at[path_of(s->key)].earlier = *s->earlier;
         }
-        cluster_notify(m);
-        if (!remote_step(m)) {
-            return false;
-        }
-        s->result = result;
     }
-    return true;
+    (void)snprintf(sim.cluster.mark, sizeof sim.cluster.mark, "%s",
+                   part->new_mark);
+    if (!is_current) {
+        trace(m, "has its transaction refused");
+        sim.cluster = before;
+    }
+    return is_current;
+}
+
+static enum part_result publish(struct share_world *w, const struct part *part)
+{
+    struct machine *m = machine_of(w);
+    sim.actions++;
+    if (!remote_step(m) || m->right == CLAIM_DENIED) {
+        return PART_FAILED;
+    }
+    if (sim.steps_max != 0 && part->steps.count > sim.steps_max) {
+        return PART_TOO_LARGE;
+    }
+    trace(m, "publishes, and leaves the mark '%s'", part->new_mark);
+    require(!sim.cluster.is_standby, "a standby gets a file");
+    keep_copies(&part->steps);
+    const bool is_committed = commit_part(m, part);
+    cluster_notify(m);
+    if (sim.parts_until_cut != 0 && --sim.parts_until_cut == 0) {
+        trace(m, "loses power");
+        m->is_dead = m->is_cut = true;
+    }
+    if (!remote_step(m)) {
+        return PART_FAILED;
+    }
+    return is_committed ? PART_PUBLISHED : PART_OUTDATED;
 }
 
 /* --- the process --- */
