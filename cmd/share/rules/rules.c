@@ -155,7 +155,19 @@ void rules_note_return(struct ledger *l, const struct facts *f)
     }
 }
 
-/* Nor can an edit turn a serial number back. */
+static bool has_shared_changes(const struct ledger *l)
+{
+    bool has = false;
+    ledger_each(p, l)
+    {
+        has |= p->state != PATH_OWN && !entry_equal(&p->shared, &p->base);
+    }
+    return has;
+}
+
+/* Nor can an edit turn a serial number back. A source that returns with this
+ * machine's bases, as after an undone `rm -r`, has lost nothing of its files.
+ */
 static void notice_old_side(struct ledger *l, struct memory *m,
                             const struct facts *f)
 {
@@ -164,7 +176,8 @@ static void notice_old_side(struct ledger *l, struct memory *m,
         l->lost = LOST_OLD_LEDGER;
     }
     const bool has_source = ledger_root(l, 0)->shared.kind != ENTRY_NONE;
-    if (l->joined != 0 && has_source && has_other_cluster(l, f)) {
+    const bool is_undone = f->cluster == l->cluster && !has_shared_changes(l);
+    if (l->joined != 0 && has_source && has_other_cluster(l, f) && !is_undone) {
         l->lost = LOST_OLD_CLUSTER;
     }
     if (has_source) {
@@ -390,12 +403,15 @@ static void take_request(struct reconciler *r)
 
 /* --- the verdict --- */
 
-/* Any write but the mirror's would end a standby. */
+/* Any write but the mirror's would end a standby. A source that `keelfs undo`
+ * has brought back looks the same, because it lacks the verdict. */
 static bool may_be_standby(const struct reconciler *r)
 {
     const struct verdict *v = &r->facts->verdict;
-    bool may = (v->serial == 0 || v->cluster != r->facts->cluster) &&
-               r->memory->forced != REQUEST_PUBLISH;
+    const bool is_foreign = v->serial == 0
+                                ? r->memory->primary != r->facts->cluster
+                                : v->cluster != r->facts->cluster;
+    bool may = is_foreign && r->memory->forced != REQUEST_PUBLISH;
     ledger_each(p, r->ledger)
     {
         may &= p->shared.kind != ENTRY_FILE || p->may_be_mirrored;
@@ -430,6 +446,11 @@ static void note_heartbeat(struct last_heartbeat *h, const struct verdict *v,
 static void observe_verdict(struct reconciler *r)
 {
     struct memory *m = r->memory;
+    if (r->facts->verdict.serial != 0) {
+        m->primary = r->facts->verdict.cluster == r->facts->cluster
+                         ? r->facts->cluster
+                         : 0;
+    }
     r->decision.version = ledger_version(r->ledger);
     r->decision.may_be_standby = may_be_standby(r);
     r->decision.judged = judge(r);

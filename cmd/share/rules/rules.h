@@ -87,6 +87,7 @@ struct memory {
     int64_t version_ns; /* when the shared files were last seen to change */
     uint64_t version;
     int64_t mark_ns;   /* since when the source has had a mark, or 0 */
+    uint64_t primary;  /* the last cluster that had a verdict of its own */
     int64_t queued_ns; /* since when a restart has awaited its turn, or 0 */
     bool has_tried_environment; /* the daemon may have other variables */
     int64_t writing_ns; /* since when a differing file has been open, or 0 */

@@ -125,6 +125,7 @@ struct cluster {
     struct tree files;
     uint64_t id;
     bool is_standby;
+    bool is_undone; /* `keelfs undo` has written all files, as a mirror would */
     int64_t revision;
     struct verdict verdict, second_lane;
     char mark[VERDICT_NAME_SIZE];

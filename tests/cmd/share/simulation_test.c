@@ -663,6 +663,26 @@ static void story_of_a_restore_after_an_upgrade(void)
     resolve();
 }
 
+/* The undo of `rm -r /cluster/etc` brings the files back without the verdict.
+ */
+static void story_of_an_undone_removal(void)
+{
+    user_write(pick_machine(), AT_B, 0, line_new(LINE_GOOD, 0));
+    settle_in_agreement();
+    const uint16_t line = line_new(LINE_GOOD, 0);
+    const struct tree before = sim.cluster.files;
+    sim.cluster.files = (struct tree){0};
+    sim.cluster.verdict = (struct verdict){0};
+    cluster_notify(NULL);
+    user_write(pick_machine(), AT_A, 0, line);
+    settle();
+    sim.cluster.files = before;
+    sim.cluster.is_undone = true;
+    cluster_notify(NULL);
+    settle_in_agreement();
+    require_everywhere(AT_A, line, true);
+}
+
 /* --- restarts --- */
 
 /* One machine may be unable to claim. */
@@ -1012,6 +1032,11 @@ TEST(simulation, silent_holder)
 TEST(simulation, late_change)
 {
     run(story_of_a_late_change, 10);
+}
+
+TEST(simulation, undone_removal)
+{
+    run(story_of_an_undone_removal, 10);
 }
 
 TEST(simulation, restore_after_an_upgrade)

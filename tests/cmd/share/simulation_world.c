@@ -142,7 +142,7 @@ static bool read_shared(struct share_world *w)
         struct share_path *p = ledger_get(&w->ledger, path_key(at));
         p->shared = c->files.at[at].entry;
         p->revision = p->shared.kind == ENTRY_FILE ? c->files.at[at].stamp : 0;
-        p->may_be_mirrored = c->is_standby;
+        p->may_be_mirrored = c->is_standby || c->is_undone;
         p->earlier = c->files.at[at].earlier;
     }
     memcpy(w->facts.mark, c->mark, sizeof c->mark);
