@@ -164,8 +164,7 @@ static void add_loss(struct phrases *p, const struct decision *d)
     static const char *const causes[] = {
         [LOST_OLD_FILES] = "its files here are older than its records",
         [LOST_OLD_LEDGER] = "its records here are older than its files",
-        [LOST_TAKEN_BACK] = "another machine has ended an edit of which this "
-                            "one had published only a part",
+        [LOST_TAKEN_BACK] = "another machine has undone a part of its edit",
         [LOST_OLD_CLUSTER] =
             "the cluster or its copy was restored or replaced"};
     const char *path = p->runner->world.ledger.roots[d->lost_root].local;

@@ -170,11 +170,15 @@ def a_first_copy_and_a_join_take_few_revisions_and_requests(base):
         first.settle()
         tap.note("%d revisions" % revision(mount))
         expect(revision(mount) <= 20, "the first copy has too many revisions")
+        first.kill()  # an idle share examines each file's owner
         before = requests(mount)
         with Share(base, mount, mount + "/app", base + "/two") as second:
-            second.settle()
+            put(second.place + "/gate", b"")
+            tap.wait_until(second.loads, 120, "the reload")
             tap.note("%d requests" % (requests(mount) - before))
             expect(0 < requests(mount) - before < 1000, "the join has too many requests")
+            os.unlink(second.place + "/gate")
+            second.settle()
         expect(tree(base + "/two") == tree(base + "/one"), "the machines differ")
 
 
