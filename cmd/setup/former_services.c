@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "admin/status/service_report.h"
+#include "cmd/local/share_name.h"
 #include "cmd/setup/init.h"
 #include "lib/base/quote.h"
 #include "lib/base/text.h"
@@ -19,8 +20,12 @@ static void put_commands(struct buf *to, const char *report, const char *kind,
     for (struct bytes text; service_report_next(&report, &text);) {
         if (service_row_parse(&arena, text, &row) &&
             strcmp(row.kind, kind) == 0) {
+            scoped_buf argument = {0};
+            const bool names_unit = strchr(before, '@') != NULL;
             buf_puts(to, before);
-            quote_shell_word(to, row.name);
+            quote_shell_word(
+                to, names_unit ? row.name
+                               : share_name_put_argument(row.name, &argument));
             buf_puts(to, after);
         }
     }

@@ -12,8 +12,8 @@ static const char known_services[] = {
 #embed "known_services.conf" suffix(, 0)
 };
 
-/* Returns false if the unit has no row. */
-static bool read_row(const char *unit, struct buf *ret)
+/* Returns false if the unit or absolute path has no row. */
+static bool read_row(const char *name, struct buf *ret)
 {
     for (const char *at = known_services; *at != '\0';) {
         scoped_buf text = {0}, pattern = {0};
@@ -22,8 +22,13 @@ static bool read_row(const char *unit, struct buf *ret)
         buf_printf(&text, "%.*s", (int)(end - at), at);
         buf_clear(ret);
         env_file_parse(buf_text(&text), ret);
-        buf_printf(&pattern, "@(%s)?(@*).service", fields_get(ret, "UNITS"));
-        if (fnmatch(buf_text(&pattern), unit, FNM_EXTMATCH) == 0) {
+        if (name[0] == '/') {
+            buf_printf(&pattern, "@(%s)", fields_get(ret, "PATHS"));
+        } else {
+            buf_printf(&pattern, "@(%s)?(@*).service",
+                       fields_get(ret, "UNITS"));
+        }
+        if (fnmatch(buf_text(&pattern), name, FNM_EXTMATCH) == 0) {
             return true;
         }
         at = end;
@@ -71,4 +76,11 @@ struct known_service known_service_of(struct arena *arena,
     known.ignore = join(arena, &patterns, "", " ", "");
     known.own_lines = join(arena, &keywords, "", " ", "");
     return known;
+}
+
+struct known_service known_path_of(struct arena *arena, const char *path)
+{
+    scoped_buf list = {0};
+    unit_list_add(&list, path);
+    return known_service_of(arena, &list);
 }

@@ -18,5 +18,7 @@ struct known_service {
 /* `units` is a list of names or patterns. */
 struct known_service known_service_of(struct arena *arena,
                                       const struct buf *units);
+/* The row of a path that is shared without a service. */
+struct known_service known_path_of(struct arena *arena, const char *path);
 
 #endif

@@ -8,6 +8,7 @@
 
 #include "cmd/local/daemon_units.h"
 #include "cmd/local/local_machine.h"
+#include "cmd/local/share_name.h"
 #include "cmd/share/known_services.h"
 #include "lib/base/text.h"
 #include "lib/pki/records.h"
@@ -97,7 +98,9 @@ static void add_known(struct arena *arena, const struct buf *variables,
 {
     scoped_buf units = {0};
     names_split(s->units, &units);
-    const struct known_service known = known_service_of(arena, &units);
+    const struct known_service known =
+        s->has_service ? known_service_of(arena, &units)
+                       : known_path_of(arena, s->roots[0].local);
     if (!share_has_variable(variables, "CHECK")) {
         s->check = known.check;
         s->has_known_check = known.check[0] != '\0';
@@ -118,6 +121,8 @@ struct share_settings share_settings_of(struct arena *arena, const char *name,
         .share = join(arena, "keelfs-share@", name, ".service"),
         .mount = trim_path(arena, strsep(&mounts, ":")),
         .units = copy(arena, variables, "UNITS"),
+        .has_service = !share_name_is_path(name),
+        .reload = copy(arena, variables, "RELOAD"),
         .check = copy(arena, variables, "CHECK"),
         .ignore = copy(arena, variables, "IGNORE"),
         .owners = copy(arena, variables, "OWNERS"),
@@ -127,7 +132,7 @@ struct share_settings share_settings_of(struct arena *arena, const char *name,
         .keeps_own_writes = fields_has(variables, "OWN_WRITES", "local"),
         .has_trial = !fields_has(variables, "TRIAL", "no")};
     read_roots(arena, variables, &s);
-    if (s.units[0] == '\0') {
+    if (s.has_service && s.units[0] == '\0') {
         s.units = join(arena, name, ".service", "");
     }
     add_known(arena, variables, &s);

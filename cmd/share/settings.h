@@ -18,8 +18,11 @@ struct share_settings {
     const char *mount; /* the mount point */
     /* As they were given, from DIRECTORY, SOURCE, DIRECTORY2, SOURCE2... */
     struct share_root roots[SHARE_ROOTS_MAX];
-    size_t roots_count;   /* at least 1 */
-    const char *units;    /* separated by spaces; some may only group others */
+    size_t roots_count; /* at least 1 */
+    const char *units;  /* separated by spaces; some may only group others */
+    /* A path's share has no units, and may have a shell command instead. */
+    bool has_service;
+    const char *reload;
     const char *check;    /* a shell command, or "" */
     const char *ignore;   /* patterns, separated by spaces */
     const char *owners;   /* "names", "numbers", or "" if nobody has chosen */

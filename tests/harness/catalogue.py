@@ -19,7 +19,7 @@ def read_table():
     """Returns the rows of the table of services by their names."""
     blocks = pathlib.Path(ROOT, "cmd/share/known_services.conf").read_text().split("\n\n")
     rows = [dict(word.split("=", 1) for word in shlex.split(block, comments=True)) for block in blocks]
-    return {row["NAME"]: row for row in rows if row}
+    return {row["NAME"]: row for row in rows if "UNITS" in row}
 
 
 KNOWN = read_table()

@@ -6,12 +6,14 @@
 
 #include "cmd/ctl/message.h"
 #include "cmd/local/service_search.h"
+#include "cmd/local/share_name.h"
 #include "cmd/share/command/existing.h"
 #include "cmd/share/command/plan.h"
 #include "cmd/share/known_services.h"
 #include "cmd/share/local/roots.h"
 #include "cmd/share/survey/service_survey.h"
 #include "lib/base/path.h"
+#include "lib/base/safe_path.h"
 #include "lib/base/text.h"
 
 struct choices {
@@ -172,12 +174,26 @@ static void add_found_roots(struct choices *c)
     }
 }
 
+static void choose_named_roots(struct choices *c)
+{
+    const char *path;
+    if (args_given(c->args, "source")) {
+        choose(c, "SOURCE", absolute("source", args_text(c->args, "source")));
+    }
+    if (c->survey.paths.size > 0) {
+        add_found_roots(c);
+    }
+    for (size_t i = 0; (path = args_item(c->args, "directory", i)) != NULL;
+         i++) {
+        add_root(c, absolute("directory", path));
+    }
+}
+
 /* A share never drops a path, but a new one has only those that are named. */
 static void choose_roots(struct choices *c)
 {
     const struct args *a = c->args;
     char name[VARIABLE_SIZE];
-    const char *path;
     const bool has_found = c->survey.paths.size > 0;
     if (!c->plan->existed && (has_found || args_given(a, "directory"))) {
         fields_set(&c->all, "DIRECTORY", "");
@@ -185,15 +201,7 @@ static void choose_roots(struct choices *c)
             choose(c, share_variable("DIRECTORY", i, name), "");
         }
     }
-    if (args_given(a, "source")) {
-        choose(c, "SOURCE", absolute("source", args_text(a, "source")));
-    }
-    if (has_found) {
-        add_found_roots(c);
-    }
-    for (size_t i = 0; (path = args_item(a, "directory", i)) != NULL; i++) {
-        add_root(c, absolute("directory", path));
-    }
+    choose_named_roots(c);
 }
 
 /* --- flags, and the table of services --- */
@@ -266,6 +274,9 @@ static void choose_flags(struct choices *c)
     const char *pattern;
     if (args_given(a, "check")) {
         choose(c, "CHECK", args_text(a, "check"));
+    }
+    if (args_given(a, "reload")) {
+        choose(c, "RELOAD", args_text(a, "reload"));
     }
     if (args_given(a, "restart")) {
         choose(c, "RESTART", args_bool(a, "restart") ? "yes" : "no");
@@ -352,7 +363,7 @@ static void find_share_of_files(struct choices *c)
         first != NULL && roots_resolve_local(first, real, NULL) == ST_OK
             ? existing_overlap(&c->plan->arena, c->share, real, true)
             : NULL;
-    if (other != NULL) {
+    if (other != NULL && !share_name_is_path(other)) {
         ctl_note("The share %s has %s already, and gets this service too.",
                  other, first);
         c->plan->existed = c->adds_service = true;
@@ -377,26 +388,63 @@ static void choose_units(struct choices *c)
     }
 }
 
+/* A path never becomes a part of another share, because its --source would move
+ * that whole share. */
+static void choose_for_path(struct choices *c)
+{
+    scoped_buf argument = {0}, patterns = {0};
+    struct share_plan *p = c->plan;
+    const char *path = share_name_put_argument(c->name, &argument);
+    if (strcmp(safe_path_last(path), ".ssh") == 0) {
+        ctl_fail(CTL_ERROR,
+                 "cannot share %s, because it is the place for private keys: "
+                 "share %s/authorized_keys",
+                 path, path);
+    }
+    p->existed = existing_find(&p->arena, c->name, &c->units) != NULL;
+    load_share(c, c->name);
+    if (!p->existed) {
+        fields_set(&c->all, "DIRECTORY", "");
+        add_root(c, path);
+        names_split(known_path_of(&p->arena, path).ignore, &patterns);
+    }
+    registry_each (pattern, &patterns) {
+        add_word(c, "IGNORE", pattern);
+    }
+    choose_named_roots(c);
+}
+
+static void choose_for_service(struct choices *c)
+{
+    struct share_plan *p = c->plan;
+    const char *name = c->name;
+    scoped_buf refusal = {0};
+    struct fault why;
+    ctl_check(search_units(&p->arena, name, &c->units, &why), &why);
+    load_share(c, name_share(c));
+    if (!p->existed) {
+        survey_service(c);
+        if (c->survey.units.size == 0) {
+            search_explain(name, &refusal);
+            ctl_fail(CTL_ERROR, "%s", buf_text(&refusal));
+        }
+        find_share_of_files(c);
+        choose_units(c);
+    }
+    choose_roots(c);
+    if (!p->existed || c->adds_service) {
+        choose_defaults(c);
+    }
+}
+
 void share_plan_choose(struct share_plan *p, const struct args *a,
                        const char *name)
 {
     struct choices c = {.plan = p, .args = a, .name = name};
-    scoped_buf refusal = {0};
-    struct fault why;
-    ctl_check(search_units(&p->arena, name, &c.units, &why), &why);
-    load_share(&c, name_share(&c));
-    if (!p->existed) {
-        survey_service(&c);
-        if (c.survey.units.size == 0) {
-            search_explain(name, &refusal);
-            ctl_fail(CTL_ERROR, "%s", buf_text(&refusal));
-        }
-        find_share_of_files(&c);
-        choose_units(&c);
-    }
-    choose_roots(&c);
-    if (!p->existed || c.adds_service) {
-        choose_defaults(&c);
+    if (share_name_is_path(name)) {
+        choose_for_path(&c);
+    } else {
+        choose_for_service(&c);
     }
     choose_flags(&c);
     p->settings = settings_of(&c);

@@ -6,6 +6,7 @@
 #include "cmd/common/listing.h"
 #include "cmd/ctl/message.h"
 #include "cmd/local/local_machine.h"
+#include "cmd/local/share_name.h"
 #include "cmd/local/units.h"
 #include "cmd/share/command/agent_check.h"
 #include "cmd/share/daemons.h"
@@ -161,6 +162,10 @@ static void put_flags(const struct share_settings *s, struct buf *to)
         buf_puts(to, " --check ");
         quote_shell_word(to, s->check);
     }
+    if (s->reload[0] != '\0') {
+        buf_puts(to, " --reload ");
+        quote_shell_word(to, s->reload);
+    }
     names_split(s->ignore, &patterns);
     registry_each (pattern, &patterns) {
         buf_puts(to, " --ignore ");
@@ -214,13 +219,14 @@ void existing_list(void)
     }
     for (size_t i = 0; i < shares.count; i++) {
         const struct share_settings *s = &shares.all[i];
-        scoped_buf flags = {0};
+        scoped_buf flags = {0}, name = {0};
         put_flags(s, &flags);
+        (void)share_name_put_argument(s->name, &name);
         for (size_t k = 0; k < s->roots_count; k++) {
-            listing_add(&list, "%s", s->name);
+            listing_add(&list, "%s", buf_text(&name));
             listing_add(&list, "%s", s->roots[k].local);
             listing_add(&list, "%s", s->roots[k].source);
-            listing_add(&list, "%s", s->units);
+            listing_add(&list, "%s", s->has_service ? s->units : "-");
             listing_add(&list, "%s", buf_text(&flags) + (flags.size > 0));
         }
     }

@@ -5,6 +5,7 @@
 #include "cmd/common/progress.h"
 #include "cmd/ctl/message.h"
 #include "cmd/local/local_machine.h"
+#include "cmd/local/share_name.h"
 #include "cmd/share/cluster/seeding.h"
 #include "cmd/share/command/differences.h"
 #include "cmd/share/command/existing.h"
@@ -57,11 +58,18 @@ static void check_roots(struct share_plan *p)
         const char *path = real.roots[i].local;
         const char *other =
             existing_overlap(&p->arena, p->settings.name, path, false);
+        scoped_buf argument = {0};
+        if (other != NULL && !p->settings.has_service) {
+            ctl_fail(CTL_ERROR,
+                     "cannot share %s by itself, because it overlaps a path of "
+                     "another share: use 'keelfs share %s'",
+                     path, share_name_put_argument(other, &argument));
+        }
         if (other != NULL) {
             ctl_fail(CTL_ERROR,
                      "cannot share %s, because it overlaps a path of "
                      "keelfs-share@%s: first run 'keelfs share --stop %s'",
-                     path, other, other);
+                     path, other, share_name_put_argument(other, &argument));
         }
     }
     buf_append(&p->installed, buf_bytes(&real.ignore));
@@ -114,7 +122,9 @@ static void describe(struct share_plan *p)
 {
     const struct share_settings *s = &p->settings;
     scoped_buf local = {0};
-    describe_units(p);
+    if (s->has_service) {
+        describe_units(p);
+    }
     for (size_t i = 0; i < s->roots_count; i++) {
         struct stat found;
         const bool exists = stat(s->roots[i].local, &found) == 0 ||
@@ -308,7 +318,10 @@ static void ask_about_differences(struct share_plan *p, const struct args *a)
             (void)printf("This machine keeps its lines that begin with: %s\n",
                          p->settings.own_lines);
         }
-        ask(a, "Take the shared files, and restart the service if it runs?");
+        ask(a,
+            p->settings.has_service
+                ? "Take the shared files, and restart the service if it runs?"
+                : "Take the shared files?");
     }
 }
 

@@ -8,6 +8,7 @@
 #include "cmd/ctl/message.h"
 #include "cmd/local/local_machine.h"
 #include "cmd/local/service_search.h"
+#include "cmd/local/share_name.h"
 #include "cmd/share/cluster/seeding.h"
 #include "cmd/share/command/differences.h"
 #include "cmd/share/command/existing.h"
@@ -18,7 +19,8 @@
 #include "cmd/share/state.h"
 #include "lib/base/text.h"
 
-#define SETTINGS_FLAGS "source,check,restart,ignore,no-trial,owners,own-writes"
+#define SETTINGS_FLAGS                                                         \
+    "source,check,reload,restart,ignore,no-trial,owners,own-writes"
 
 const struct ctl_flag ctl_share_flags[] = {
     {"directory", 0, CTL_LIST, "",
@@ -30,6 +32,9 @@ const struct ctl_flag ctl_share_flags[] = {
     {"check", 0, CTL_TEXT, "",
      "<COMMAND> Run this shell command before each reload, and hold the change "
      "back if it fails; by default, that of the table of services"},
+    {"reload", 0, CTL_TEXT, "",
+     "<COMMAND> For a path without a service: run this shell command after "
+     "each change, and hold the change back if it fails"},
     {"restart", 0, CTL_BOOL, "false",
      "Restart the service after a change, or with =false reload it; by "
      "default, only a known or checked service is reloaded"},
@@ -85,7 +90,8 @@ static enum status run_known_check(struct setup *u)
     const int status = check_run(s, &output);
     if (status == CHECK_NO_PROGRAM) {
         ctl_note("Note: this machine lacks the check's program.");
-        if (!s->restarts && fields_has(&p->variables, "RESTART", "")) {
+        if (s->has_service && !s->restarts &&
+            fields_has(&p->variables, "RESTART", "")) {
             fields_set(&p->variables, "RESTART", RESTART_IF_UNCHECKED);
             s->restarts = p->lacks_check = true;
         }
@@ -249,18 +255,33 @@ static const char *list_roots(const struct share_settings *s, struct buf *to)
     return buf_text(to);
 }
 
-static void print_result(const struct share_plan *p)
+static void print_effect(const struct share_plan *p)
 {
     const struct share_settings *s = &p->settings;
     const bool restarts = s->restarts || !p->can_reload;
-    scoped_buf roots = {0};
     const char *when = restarts
                            ? "on one machine at a time"
                            : "on one machine first, and then on the others";
-    (void)printf("%s %s shared. A change %s the service %s.\n",
-                 list_roots(s, &roots), s->roots_count > 1 ? "are" : "is",
-                 restarts ? "restarts" : "reloads",
-                 s->has_trial ? when : "at once");
+    when = s->has_trial ? when : "at once";
+    if (s->has_service) {
+        (void)printf("A change %s the service %s.\n",
+                     restarts ? "restarts" : "reloads", when);
+    } else if (s->reload[0] != '\0') {
+        (void)printf("A change runs the reload command %s.\n", when);
+    } else {
+        (void)printf("A change reaches the other machines %s.\n",
+                     s->check[0] != '\0' ? "if it passes the check"
+                                         : "without a check");
+    }
+}
+
+static void print_result(const struct share_plan *p)
+{
+    const struct share_settings *s = &p->settings;
+    scoped_buf roots = {0};
+    (void)printf("%s %s shared. ", list_roots(s, &roots),
+                 s->roots_count > 1 ? "are" : "is");
+    print_effect(p);
     if (s->keeps_own_writes) {
         (void)printf("What the daemon itself writes stays on its machine.\n");
     }
@@ -309,9 +330,11 @@ static bool find_share(struct arena *arena, const char *name,
                        struct share_settings *ret)
 {
     scoped_buf variables = {0};
-    struct units units;
+    struct units units = {0};
     struct fault why;
-    const enum status st = search_units(arena, name, &units, &why);
+    const enum status st = share_name_is_path(name)
+                               ? ST_OK
+                               : search_units(arena, name, &units, &why);
     const char *found = existing_find(arena, name, &units);
     if (found == NULL || strcmp(found, name) != 0) {
         ctl_check(st, &why);
@@ -401,7 +424,7 @@ static void stop(const struct args *a, const char *name)
         if (share_has_departed(name)) {
             forget_departed(name);
         }
-        ctl_note("This machine does not share %s.", name);
+        ctl_note("This machine does not share %s.", a->words[0]);
         return;
     }
     if (is_running(&s)) {
@@ -430,12 +453,38 @@ static void resolve(const struct args *a, const char *name, const char *flag)
     if (!find_share(&arena, name, &s)) {
         ctl_fail(CTL_ERROR,
                  "this machine does not share %s: first run 'keelfs share %s'",
-                 name, name);
+                 a->words[0], a->words[0]);
     }
     ctl_warn_ignored(a, flag, "directory," SETTINGS_FLAGS);
     requests_resolve(&s,
                      args_bool(a, "reset") ? REQUEST_RESET : REQUEST_PUBLISH,
                      args_bool(a, "yes"));
+}
+
+static void parse_name(const struct args *a, struct buf *ret)
+{
+    const char *word = a->words[0];
+    if (word[0] == '/' && !share_name_of_path(word, ret)) {
+        ctl_fail(CTL_BAD_ARGS,
+                 "cannot share %s: give a path below /, without '.' or '..', "
+                 "and short enough for a unit's name",
+                 word);
+    }
+    if (word[0] != '/' && !unit_parse_name(word, ret)) {
+        ctl_fail(CTL_BAD_ARGS,
+                 "'%s' is not the name of a service or package: a path must "
+                 "begin with /",
+                 word);
+    }
+    const bool is_path = share_name_is_path(buf_text(ret));
+    if (!is_path && args_given(a, "reload")) {
+        ctl_fail(CTL_BAD_ARGS, "--reload is for a path, because systemd "
+                               "reloads a service: see --restart");
+    }
+    if (is_path && (args_given(a, "restart") || args_given(a, "own-writes"))) {
+        ctl_fail(CTL_BAD_ARGS, "--restart and --own-writes need a service: for "
+                               "a path, give --reload COMMAND");
+    }
 }
 
 int ctl_share(const struct args *a)
@@ -458,13 +507,7 @@ int ctl_share(const struct args *a)
         existing_list();
         return 0;
     }
-    if (!unit_parse_name(a->words[0], &name)) {
-        ctl_fail(
-            CTL_BAD_ARGS,
-            "'%s' is not the name of a service or package: for a path, run "
-            "'keelfs share SERVICE --directory PATH'",
-            a->words[0]);
-    }
+    parse_name(a, &name);
     if (geteuid() != 0) {
         ctl_fail(CTL_ERROR, "only root can share a service: use sudo");
     }

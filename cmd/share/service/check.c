@@ -30,10 +30,11 @@ static bool prepare(const void *directory)
            setenv("DIRECTORY", directory, 1) == 0;
 }
 
-static int run(const struct share_settings *s, struct child_await await)
+static int run(const struct share_settings *s, const char *command,
+               struct child_await await)
 {
     const struct child check = {
-        .words = (const char *[]){"/bin/sh", "-c", s->check, NULL},
+        .words = (const char *[]){"/bin/sh", "-c", command, NULL},
         .input = CHILD_NULL,
         .prepare = prepare,
         .arg = s->roots[0].local};
@@ -45,7 +46,7 @@ static int run(const struct share_settings *s, struct child_await await)
 
 int check_run(const struct share_settings *s, struct buf *output)
 {
-    return run(s, (struct child_await){.output = output});
+    return run(s, s->check, (struct child_await){.output = output});
 }
 
 void check_report(const struct share_settings *s, int status,
@@ -72,7 +73,8 @@ bool check_applies(const struct share_settings *s)
 {
     scoped_arena arena = {0};
     struct units daemons;
-    if (!s->has_known_check || !daemons_read(&arena, s->units, &daemons)) {
+    if (!s->has_known_check || !s->has_service ||
+        !daemons_read(&arena, s->units, &daemons)) {
         return s->check[0] != '\0';
     }
     bool is_in_use = false;
@@ -97,7 +99,8 @@ bool check_passes(const struct share_settings *s, void (*pause)(void *arg),
     records_init(&records, s->name);
     const bool does_count = counts(s, &records);
     const int status = run(
-        s, (struct child_await){.output = &output, .pause = pause, .arg = arg});
+        s, s->check,
+        (struct child_await){.output = &output, .pause = pause, .arg = arg});
     if (status != 0) {
         char dir[PATH_MAX];
         check_report(s, status, &output);
@@ -126,4 +129,18 @@ void check_prove(const struct share_settings *s)
     if (!counts(s, &records)) {
         (void)check_passes(s, NULL, NULL);
     }
+}
+
+int check_run_reload(const struct share_settings *s, void (*pause)(void *arg),
+                     void *arg)
+{
+    scoped_buf output = {0}, text = {0};
+    const int status = run(
+        s, s->reload,
+        (struct child_await){.output = &output, .pause = pause, .arg = arg});
+    if (status != 0) {
+        quote_put(&text, buf_bytes(&output), QUOTE_LINES);
+        (void)fputs(buf_text(&text), stderr);
+    }
+    return status;
 }

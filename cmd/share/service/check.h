@@ -26,4 +26,9 @@ bool check_passes(const struct share_settings *s, void (*pause)(void *arg),
 /* Runs a check that does not count yet, so that it does for the next change. */
 void check_prove(const struct share_settings *s);
 
+/* Runs the --reload of a path's share in the same way as a check, and logs the
+ * output of a failure. Returns the result of child_await(). */
+int check_run_reload(const struct share_settings *s, void (*pause)(void *arg),
+                     void *arg);
+
 #endif

@@ -7,6 +7,7 @@
 #include <sys/random.h>
 #include <unistd.h>
 
+#include "cmd/common/child.h"
 #include "cmd/common/job.h"
 #include "cmd/ctl/message.h"
 #include "cmd/local/local_machine.h"
@@ -347,6 +348,11 @@ static bool read_service(struct share_world *w)
         w->facts.service = SERVICE_OFF;
         return true;
     }
+    if (!r->settings.has_service) { /* it gives verdicts, and reloads in turn */
+        w->facts.service = SERVICE_RUNNING;
+        w->facts.restarts = r->settings.reload[0] != '\0';
+        return true;
+    }
     return reload_survey(&r->reload, &w->facts) ||
            succeeds(r,
                     fault_set(&why, ST_IO, "cannot ask systemd about %s",
@@ -505,6 +511,28 @@ static bool has_changed(void *runner)
     return has;
 }
 
+/* A new machine gets a path before the service that needs it can run, so the
+ * first reload may fail. It then has no earlier files to go back to. */
+static enum outcome load_path(struct runner *r)
+{
+    if (r->settings.reload[0] == '\0') {
+        return OUTCOME_GOOD;
+    }
+    r->local.reload = (struct last_reload){.began_ns = job_now_ns()};
+    const int status = check_run_reload(&r->settings, pause_briefly, r);
+    r->local.reload.ended_ns = job_now_ns();
+    if (status == 0) {
+        return OUTCOME_GOOD;
+    }
+    if (ledger_root(&r->world.ledger, 0)->base.kind == ENTRY_NONE) {
+        ctl_warn("the reload has failed, but %s stays, because it is new here",
+                 r->settings.roots[0].local);
+        return OUTCOME_NONE;
+    }
+    return status == CHILD_TIMED_OUT ? OUTCOME_TIMED_OUT
+                                     : OUTCOME_RELOAD_FAILED;
+}
+
 static enum outcome load(struct share_world *w, struct load_request request)
 {
     struct runner *r = runner_of(w);
@@ -514,7 +542,9 @@ static enum outcome load(struct share_world *w, struct load_request request)
     request.restarts |= reload_restarts(&r->reload);
     request.grace_ns = r->settings.has_trial ? request.grace_ns : 0;
     announce_trial(r, request.restarts);
-    const enum outcome outcome = reload_run(&r->reload, request);
+    const enum outcome outcome = r->settings.has_service
+                                     ? reload_run(&r->reload, request)
+                                     : load_path(r);
     if (outcome_is_bad(outcome)) {
         ctl_warn("after a change of %s, %s", w->ledger.roots[0].local,
                  outcome_text(outcome));

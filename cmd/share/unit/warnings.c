@@ -20,7 +20,7 @@
 struct phrases {
     struct arena arena;
     const struct runner *runner;
-    const char *name;    /* of the share */
+    const char *name;    /* of the share, or its path */
     const char *command; /* "keelfs share NAME" */
     struct buf *to;
     const char *all_paths; /* of the last name_paths(), each after a tab */
@@ -48,7 +48,10 @@ static const char *word(struct phrases *p, const char *text)
 
 static void begin(struct phrases *p, const struct runner *r, struct buf *to)
 {
-    *p = (struct phrases){.runner = r, .name = r->settings.name, .to = to};
+    const struct share_settings *s = &r->settings;
+    *p = (struct phrases){.runner = r,
+                          .name = s->has_service ? s->name : s->roots[0].local,
+                          .to = to};
     p->command = say(p, "keelfs share %s", word(p, p->name));
 }
 
@@ -221,7 +224,7 @@ static void add_own_failure(struct phrases *p)
         say(p,
             "correct it here; for the cause: journalctl -u keelfs-share@%s; to "
             "take it back: %s --reset; to try it again: %s --publish",
-            word(p, p->name), p->command, p->command));
+            word(p, p->runner->settings.name), p->command, p->command));
 }
 
 static void add_other_failures(struct phrases *p)
@@ -275,7 +278,7 @@ static void add_shared_failure(struct phrases *p)
                 "for the cause: journalctl -u keelfs-share@%s; if this machine "
                 "lacks something, add it, and run: %s --reset; otherwise "
                 "correct the files where they work, or: keelfs undo %s",
-                word(p, p->name), p->command, key));
+                word(p, p->runner->settings.name), p->command, key));
     } else if (outcome_is_bad(own)) {
         add(p, SHARE_HELD_BACK,
             say(p,
@@ -285,7 +288,7 @@ static void add_shared_failure(struct phrases *p)
             say(p,
                 "for the cause: journalctl -u keelfs-share@%s; correct the "
                 "files, or after another repair: %s --reset",
-                word(p, p->name), p->command));
+                word(p, p->runner->settings.name), p->command));
     }
 }
 
