@@ -180,5 +180,22 @@ def the_next_holder_of_a_lock_sees_past_a_backlog_of_events(base):
             expect_equal(look(r + "/moved"), look(w + "/moved"), "the old name of a file")
 
 
+@test(limit=120)
+def the_next_holder_of_a_lock_finds_no_file_whose_removal_is_being_replayed(base):
+    with two_mounts(base, "consistency=serializable,timeout=%ds" % (50 * tap.SLOW)) as (server, w, mount):
+        r = mount.root
+        calls.put(w + "/lock", b"")
+        for number in range(5):
+            names = ["/%d-%d" % (number, i) for i in range(40)]
+            calls.put(w + "/.keelfs/txn", b"\n%s\n\n" % "".join("put %s x\n" % name for name in names).encode())
+            converge(w, r, ["/lock"] + names * 2)
+            with open(w + "/lock", "rb") as lock:
+                fcntl.flock(lock, fcntl.LOCK_EX)
+                calls.put(w + "/.keelfs/txn", b"\n%s\n\n" % "".join("del %s\n" % name for name in names).encode())
+            with open(r + "/lock", "rb") as lock:
+                fcntl.flock(lock, fcntl.LOCK_EX)
+                expect_equal([name for name in names * 3 if os.path.lexists(r + name)], [], "the removed files")
+
+
 if __name__ == "__main__":
     tap.main(__doc__, lambda options: rig.NoNode())
