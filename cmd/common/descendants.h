@@ -7,7 +7,7 @@
 
 struct descendant {
     pid_t pid, parent;
-    bool is_zombie, is_stopped, ignores_sigterm;
+    bool is_zombie, ignores_sigterm;
     char name[16];
 };
 
@@ -21,11 +21,13 @@ void descendants_report_foreign(const char *text);
 /* Reaps children, and sends SIGKILL to the remaining descendants. Returns true
  * if there were none. */
 bool descendants_kill_own(void);
-/* Sends SIGSTOP to the descendants that run, other than `except`. Call it
- * regularly, because anyone may continue them. */
+/* Pauses the descendants other than `except` (fs/proc/pause.h). Call it
+ * regularly, because others may continue them. */
 void descendants_pause(pid_t except);
-/* Continues those that descendants_pause() has stopped. */
+/* Continues those that descendants_pause() has paused. */
 void descendants_resume(void);
+/* Removes the cgroups of a child that was killed during descendants_pause(). */
+void descendants_clean_up_after(pid_t child);
 
 /* Call this in prepare() of a child whose orphan_signal is SIGTERM. It forks,
  * and returns only in the new process. The caller stays as its supervisor, and

@@ -13,8 +13,10 @@
 #include "lib/base/clock.h"
 #include "lib/base/file.h"
 #include "lib/base/log.h"
+#include "lib/base/offload.h"
 #include "lib/base/text.h"
 
+#define NAMES_MAX 10
 #define SHOWN_S   86400
 #define BYTES_MAX (256 << 10) /* a larger file begins anew */
 
@@ -56,6 +58,57 @@ void holder_log_add(const char *mount, const char *path, uint32_t process,
     state_dir_run(&l->job);
 }
 
+void holder_log_warn_of_signals(void)
+{
+    static bool has_warned;
+    if (!has_warned) {
+        log_warn(
+            "cannot write to a cgroup v2 tree, so the holders of locks are "
+            "paused with SIGSTOP; an interactive shell runs its next "
+            "command meanwhile, unless the job runs under flock(1)");
+    }
+    has_warned = true;
+}
+
+static bool name_processes(const struct buf *processes, struct buf *to)
+{
+    const uint32_t *all = (const void *)processes->data;
+    const size_t count = processes->size / sizeof *all;
+    for (size_t i = 0; i < count && i < NAMES_MAX; i++) {
+        buf_printf(to, "%sprocess %" PRIu32, i > 0 ? ", " : "", all[i]);
+    }
+    if (count > NAMES_MAX) {
+        buf_printf(to, " and %zu more", count - NAMES_MAX);
+    }
+    return count > 0;
+}
+
+bool holder_log_name_abandoned(struct buf *to)
+{
+    scoped_buf processes = {0};
+    fs_paused_list_abandoned(&processes);
+    return name_processes(&processes, to);
+}
+
+static void end_abandoned(struct offload *job)
+{
+    scoped_buf processes = {0}, names = {0};
+    (void)job;
+    fs_paused_end_abandoned(&processes);
+    if (name_processes(&processes, &names)) {
+        log_warn("killed %s, which keelfs had paused for a lock before it died",
+                 buf_text(&names));
+    }
+}
+
+void holder_log_end_abandoned(void)
+{
+    static struct offload job;
+    if (job.work == NULL) {
+        offload_start(&job, end_abandoned);
+    }
+}
+
 static bool parse(char *line, struct logged_holder *ret)
 {
     const char *time = strsep(&line, " "), *state = strsep(&line, " ");
@@ -94,9 +147,8 @@ void holder_log_read(const char *state_dir, struct buf *to)
     }
     char *rest = (char *)text.data, *line;
     while ((line = strsep(&rest, "\n")) != NULL) {
-        if (parse(line, &h) &&
-            (h.is_ended ? h.age_s < SHOWN_S
-                        : fs_process_is_stopped(h.process))) {
+        if (parse(line, &h) && (h.is_ended ? h.age_s < SHOWN_S
+                                           : fs_process_is_paused(h.process))) {
             *place_of(to, &h) = h;
         }
     }

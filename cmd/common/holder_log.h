@@ -14,6 +14,11 @@
  * control characters. */
 void holder_log_add(const char *mount, const char *path, uint32_t process,
                     bool is_ended);
+/* Logs, once, that holders are paused with SIGSTOP and what that costs. */
+void holder_log_warn_of_signals(void);
+/* Begins to kill, on a thread, the processes that an earlier keelfs process has
+ * left paused. Only the first call does anything. */
+void holder_log_end_abandoned(void);
 
 struct logged_holder {
     int64_t age_s;
@@ -24,5 +29,8 @@ struct logged_holder {
 /* Appends a struct logged_holder for each process that is paused now, and for
  * those that were killed within a day. */
 void holder_log_read(const char *state_dir, struct buf *to);
+/* Appends "process 5, process 8" for those that a keelfs process has left
+ * paused when it died. Returns false if there are none. */
+bool holder_log_name_abandoned(struct buf *to);
 
 #endif

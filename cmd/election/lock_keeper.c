@@ -24,13 +24,13 @@
 #include "fs/lock/kept.h"
 #include "fs/lock/record.h"
 #include "lib/base/file.h"
+#include "lib/base/hold.h"
 #include "lib/base/offline.h"
 #include "lib/base/text.h"
 
-#define TICK_NS (100 * MS_NS)
-/* Between two rounds of pausing: at first, and when they found nobody new. */
-#define ROUND_NS   (250 * MS_NS)
-#define SETTLED_NS (2 * SECOND_NS)
+#define TICK_NS    (100 * MS_NS)
+#define ROUND_NS   (250 * MS_NS) /* between two rounds of pausing */
+#define SETTLED_NS SECOND_NS     /* between checks that all are still paused */
 #define OVERDUE_NS (4 * SECOND_NS)
 #define RETRY_NS   SECOND_NS
 #define REQUEST_MS 3000
@@ -60,8 +60,18 @@ static struct {
     struct service service;
     struct lease_keeper lease;
     struct loop_timer *tick;
-    /* By job_now_ns(). */
-    int64_t pause_ns, tick_ns, round_ns, search_ns;
+    struct hold hold;
+    struct offline offline;
+    bool is_settled; /* the last round has found every holder paused */
+    /* The next process may have continued the holders just before this one
+     * paused them, so it is for this one to continue them. */
+    bool has_paused_late;
+    /* By job_now_ns(). The first is the lease's last confirmed renewal, which
+     * is moved forward for the time in which no lease runs. */
+    int64_t renewed_ns;
+    int64_t tick_ns, round_ns, search_ns;
+    int64_t running_ns; /* when a round last found a holder running */
+    int64_t allowed_ns; /* when the holders were last allowed to run */
 } keeper;
 
 /* --- the holders --- */
@@ -69,6 +79,9 @@ static struct {
 static void report(const char *path, uint32_t process, bool is_ended)
 {
     holder_log_add(keeper.mount, path, process, is_ended);
+    if (!is_ended && keeper.locks.paused.has_used_signals) {
+        holder_log_warn_of_signals();
+    }
 }
 
 static bool has_holders(void)
@@ -96,29 +109,44 @@ static bool is_member_running(void)
            strtol(buf_text(&text), NULL, 10) != 0;
 }
 
-static void postpone_pause(int64_t ns)
+static void decide(int64_t now_ns, bool is_overdue)
 {
-    keeper.pause_ns = ns > keeper.pause_ns ? ns : keeper.pause_ns;
+    static const struct hold_rules rules = {.margin_ns = FS_LOCK_KILL_NS,
+                                            .grace_ns = HOLD_GRACE_NS,
+                                            .pauses = true};
+    if (keeper.is_vital && !is_member_running()) {
+        keeper.renewed_ns += now_ns - keeper.tick_ns;
+    }
+    /* Losses concern single files, whose holders fs_kept_follow() kills. */
+    const struct hold_facts facts = {
+        .now_ns = now_ns,
+        .lease = {keeper.renewed_ns, keeper.locks.lasts_ns},
+        .is_offline = hold_may_run(keeper.hold) &&
+                      offline_on_purpose(&keeper.offline, now_ns, is_overdue)};
+    keeper.hold = hold_next(keeper.hold, rules, facts);
+    keeper.allowed_ns = hold_may_run(keeper.hold) ? now_ns : keeper.allowed_ns;
 }
 
-static void check_deadline(int64_t now_ns, bool is_overdue)
+static void pause_holders(int64_t now_ns)
 {
-    const bool is_paused = keeper.locks.paused.count > 0;
-    if (keeper.is_vital && !is_member_running()) {
-        keeper.pause_ns += now_ns - keeper.tick_ns;
+    if (now_ns < keeper.round_ns) {
+        return;
     }
-    if (is_overdue && !is_paused && offline_on_purpose()) {
-        postpone_pause(now_ns + OFFLINE_GRACE_NS);
+    if (!keeper.is_settled || !fs_paused_is_intact(&keeper.locks.paused)) {
+        const bool was_running = fs_kept_pause(&keeper.locks);
+        const bool knows_all =
+            keeper.search_ns > keeper.allowed_ns && keeper.locks.search == NULL;
+        keeper.is_settled = !was_running && knows_all;
+        keeper.running_ns = was_running ? job_now_ns() : keeper.running_ns;
     }
-    if (now_ns < keeper.pause_ns) {
-        fs_paused_resume(&keeper.locks.paused);
-    } else if (now_ns >= keeper.round_ns || !is_paused) {
-        const size_t before = keeper.locks.paused.count;
-        fs_kept_pause(&keeper.locks);
-        keeper.round_ns =
-            now_ns +
-            (keeper.locks.paused.count > before ? ROUND_NS : SETTLED_NS);
-    }
+    keeper.round_ns = now_ns + (keeper.is_settled ? SETTLED_NS : ROUND_NS);
+}
+
+/* Whether the next process of the mount looks after the holders. */
+static bool is_relieved(void)
+{
+    return keeper.state == RELIEVED &&
+           !(keeper.has_paused_late && fs_paused_has_any(&keeper.locks.paused));
 }
 
 static void on_tick(void *arg)
@@ -126,7 +154,7 @@ static void on_tick(void *arg)
     const int64_t now_ns = job_now_ns();
     const bool is_overdue = now_ns - keeper.lease.confirmed_ns > OVERDUE_NS;
     /* Paused holders pass no descriptor on, so one more search is enough. */
-    const bool searches = is_overdue && keeper.search_ns <= keeper.pause_ns &&
+    const bool searches = is_overdue && keeper.search_ns <= keeper.allowed_ns &&
                           now_ns - keeper.search_ns > OVERDUE_NS;
     bool has_losses = false;
     (void)arg;
@@ -136,11 +164,17 @@ static void on_tick(void *arg)
         const struct fs_kept_file *f = &keeper.locks.files[i];
         has_losses |= f->is_lost && f->holders.count > 0;
     }
-    if (!has_losses || now_ns >= keeper.pause_ns) {
-        check_deadline(now_ns, is_overdue);
-    }
     if (keeper.state == BRIDGING && !offload_is_busy(&keeper.probe)) {
         keeper.state = keeper.is_served ? RELIEVED : KEEPING;
+        keeper.has_paused_late = now_ns - keeper.running_ns < 2 * TICK_NS;
+    }
+    decide(now_ns, is_overdue);
+    if (!hold_may_run(keeper.hold) && !is_relieved()) {
+        pause_holders(now_ns);
+    } else if (hold_may_run(keeper.hold) && !has_losses) {
+        fs_paused_resume(&keeper.locks.paused);
+        keeper.is_settled = false;
+        keeper.round_ns = 0;
     }
     keeper.tick_ns = now_ns;
     loop_timer_at(keeper.tick, loop_now_ns() + TICK_NS);
@@ -161,15 +195,15 @@ static void probe_mount(struct offload *job)
 
 static void on_renewal(struct lease_keeper *k, enum status st)
 {
-    const int64_t ends_ns = k->confirmed_ns + keeper.locks.lasts_ns;
     /* Without the right to renew it, nobody will ever continue the holders. If
      * the connection itself is refused, a renewal only times out. */
     const bool is_refused = st == ST_DENIED || st == ST_USER_EMPTY ||
                             st == ST_AUTH_TOKEN ||
                             client_is_refused(keeper.service.client);
-    const bool has_expired = job_now_ns() > keeper.pause_ns + FS_LOCK_KILL_NS;
+    const bool has_expired = !hold_may_run(keeper.hold) &&
+                             job_now_ns() > keeper.allowed_ns + FS_LOCK_KILL_NS;
     if (st == ST_OK) {
-        postpone_pause(ends_ns - FS_LOCK_KILL_NS);
+        keeper.renewed_ns = k->confirmed_ns;
     } else if (st == ST_LEASE_NOT_FOUND || (is_refused && has_expired)) {
         for (size_t i = 0; i < keeper.locks.count; i++) {
             keeper.locks.files[i].is_lost = true;
@@ -222,8 +256,7 @@ static enum status write_record(size_t index)
 
 static bool is_done(void)
 {
-    return !has_holders() ||
-           (keeper.state == RELIEVED && keeper.locks.paused.count == 0);
+    return !has_holders() || is_relieved();
 }
 
 /* A ticket cannot revoke the lease, which then expires without records. */
@@ -250,7 +283,9 @@ static void keep(void)
         }
         service_wait(&keeper.service, NEVER_NS);
     }
-    fs_paused_resume(&keeper.locks.paused); /* what ended holders have left */
+    if (!has_holders()) {
+        fs_paused_resume(&keeper.locks.paused); /* what they have left */
+    }
     if (keeper.state == KEEPING) {
         release();
     } else {
@@ -282,11 +317,11 @@ int ctl_lock_keeper(const struct args *a)
     state_dir_use(a->words[1]);
     keeper.is_vital = args_bool(a, "vital");
     keeper.state = args_bool(a, "restart") ? BRIDGING : KEEPING;
-    keeper.tick_ns = job_now_ns();
-    keeper.pause_ns =
-        keeper.locks.renewed_ns + keeper.locks.lasts_ns - FS_LOCK_KILL_NS;
+    keeper.tick_ns = keeper.allowed_ns = job_now_ns();
+    keeper.renewed_ns = keeper.locks.renewed_ns;
+    keeper.hold = hold_start(keeper.locks.was_paused);
     if (keeper.locks.was_paused) {
-        fs_kept_pause(&keeper.locks);
+        pause_holders(keeper.tick_ns);
     }
     service_open(&keeper.service, a, NULL,
                  (struct client_options){.request_ms = REQUEST_MS});

@@ -92,7 +92,7 @@ bool fs_kept_read(struct bytes from, struct fs_kept *ret)
     *ret = (struct fs_kept){.lease = read_svarint(&r)};
     ret->renewed_ns = read_svarint(&r);
     ret->lasts_ns = read_svarint(&r);
-    ret->device = read_u64(&r);
+    ret->paused.owner = ret->device = read_u64(&r);
     ret->was_paused = read_u8(&r) != 0;
     while (reader_ok(&r) && !reader_done(&r)) {
         struct fs_kept_file *f = fs_kept_add_file(ret);
@@ -199,49 +199,82 @@ static void begin_search(struct fs_kept *k)
 
 /* --- pausing and killing them --- */
 
-struct visit {
-    struct fs_kept *kept;
-    struct fs_kept_file *file;
-    bool is_reported;
+struct processes {
+    uint32_t *all;
+    size_t count, capacity;
 };
 
-static void stop_one(void *arg, uint32_t id)
+static void add_process(void *processes, uint32_t id)
 {
-    struct visit *v = arg;
-    struct fs_kept *k = v->kept;
-    if (k->was_paused) {
-        (void)fs_paused_adopt(&k->paused, id);
-    }
-    const bool is_new = v->file->is_lost ? kill((pid_t)id, SIGKILL) == 0
-                                         : fs_paused_add(&k->paused, id);
-    if (is_new && !v->is_reported) {
-        k->report(buf_text(&v->file->path), id, v->file->is_lost);
-    }
-    v->is_reported = true;
+    struct processes *to = processes;
+    array_grow(to->all, to->count, to->capacity);
+    to->all[to->count++] = id;
 }
 
-/* Parents come first, or a script would go on to its next command. */
-static void stop_holders(struct fs_kept *k, bool are_lost)
+/* Appends the file's holders and their descendants that are not visited yet.
+ * Parents come first, or a script would go on to its next command. */
+static void list_victims(const struct fs_kept_file *f, struct fs_family *family,
+                         struct processes *to)
+{
+    struct processes holders = {0};
+    for (size_t i = 0; i < f->holders.count; i++) {
+        if (is_current(&f->holders.all[i])) {
+            add_process(&holders, f->holders.all[i].process);
+        }
+    }
+    fs_family_visit_all(family, holders.all, holders.count, add_process, to);
+    free(holders.all);
+}
+
+static void kill_lost(struct fs_kept *k)
 {
     struct fs_family family = {0};
     fs_family_read(&family);
     for (size_t i = 0; i < k->count; i++) {
-        struct visit v = {.kept = k, .file = &k->files[i]};
-        const struct fs_file_uses *holders = &v.file->holders;
-        for (size_t j = 0; v.file->is_lost == are_lost && j < holders->count;
-             j++) {
-            if (is_current(&holders->all[j])) {
-                fs_family_visit(&family, holders->all[j].process, stop_one, &v);
+        struct processes victims = {0};
+        if (k->files[i].is_lost) {
+            list_victims(&k->files[i], &family, &victims);
+        }
+        for (size_t j = 0; j < victims.count; j++) {
+            if (kill((pid_t)victims.all[j], SIGKILL) == 0 && j == 0) {
+                k->report(buf_text(&k->files[i].path), victims.all[j], true);
             }
         }
+        free(victims.all);
     }
     fs_family_fini(&family);
 }
 
-void fs_kept_pause(struct fs_kept *k)
+bool fs_kept_pause(struct fs_kept *k)
 {
-    stop_holders(k, false);
-    k->was_paused = false;
+    struct fs_family family = {0};
+    struct processes victims = {0};
+    uint32_t *named = xcalloc(k->count + 1, sizeof *named); /* for each file */
+    fs_family_read(&family);
+    for (size_t i = 0; i < k->count; i++) {
+        const size_t first = victims.count;
+        if (!k->files[i].is_lost) {
+            list_victims(&k->files[i], &family, &victims);
+        }
+        const bool is_new = !k->was_paused && victims.count > first &&
+                            !fs_paused_has(&k->paused, victims.all[first]);
+        named[i] = is_new ? victims.all[first] : 0;
+    }
+    if (k->was_paused) {
+        fs_paused_adopt(&k->paused, victims.all, victims.count);
+        k->was_paused = false;
+    }
+    const bool was_running =
+        fs_paused_add(&k->paused, victims.all, victims.count);
+    for (size_t i = 0; i < k->count; i++) {
+        if (fs_paused_has(&k->paused, named[i])) {
+            k->report(buf_text(&k->files[i].path), named[i], false);
+        }
+    }
+    free(named);
+    free(victims.all);
+    fs_family_fini(&family);
+    return was_running;
 }
 
 void fs_kept_follow(struct fs_kept *k, bool searches)
@@ -263,7 +296,7 @@ void fs_kept_follow(struct fs_kept *k, bool searches)
         }
     }
     if (has_lost) {
-        stop_holders(k, true);
+        kill_lost(k);
     }
     if (searches && k->search == NULL) {
         begin_search(k);

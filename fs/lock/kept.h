@@ -31,7 +31,7 @@ struct fs_kept {
     int64_t lease;
     int64_t renewed_ns, lasts_ns; /* by CLOCK_BOOTTIME */
     dev_t device;
-    bool was_paused; /* the mount has left the holders stopped */
+    bool was_paused; /* the mount has left the holders paused */
     struct fs_kept_file *files;
     size_t count, capacity;
 
@@ -53,8 +53,8 @@ void fs_kept_fini(struct fs_kept *k);
 /* Call it regularly. It updates the holders, and kills those of lost locks.
  * With `searches`, it also looks for new holders beside the known ones. */
 void fs_kept_follow(struct fs_kept *k, bool searches);
-/* Pauses the holders and their descendants. Call it regularly until
- * fs_paused_resume(). */
-void fs_kept_pause(struct fs_kept *k);
+/* Pauses the holders and their descendants. Returns true if one of them was
+ * still running. Call it regularly until fs_paused_resume(). */
+bool fs_kept_pause(struct fs_kept *k);
 
 #endif

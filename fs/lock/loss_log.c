@@ -62,16 +62,22 @@ bool fs_take_lost_locks(struct fs *fs, bool is_final, struct buf *to)
     return true;
 }
 
-void fs_loss_log_holder(struct fs *fs, const struct fs_node *n,
-                        uint32_t process, bool is_ended)
+struct fs_holder_event fs_loss_log_event(const struct fs *fs,
+                                         const struct fs_node *n,
+                                         uint32_t process)
+{
+    struct fs_holder_event e = {.process = process};
+    scoped_buf path = {0};
+    fs_path_for_log(buf_bytes(&fs->prefix), fs_node_key(n), &path);
+    (void)snprintf(e.path, sizeof e.path, "%s", buf_text(&path));
+    return e;
+}
+
+void fs_loss_log_holder(struct fs *fs, const struct fs_holder_event *e)
 {
     struct buf *events = &fs->locks->holder_events;
-    struct fs_holder_event e = {.is_ended = is_ended, .process = process};
-    scoped_buf path = {0};
-    if (events->size / sizeof e < EVENTS_MAX) {
-        fs_path_for_log(buf_bytes(&fs->prefix), fs_node_key(n), &path);
-        (void)snprintf(e.path, sizeof e.path, "%s", buf_text(&path));
-        buf_append(events, (struct bytes){(const uint8_t *)&e, sizeof e});
+    if (events->size / sizeof *e < EVENTS_MAX) {
+        buf_append(events, (struct bytes){(const uint8_t *)e, sizeof *e});
     }
 }
 

@@ -31,7 +31,7 @@ static bool may_reclaim(const struct fs_locked *l)
     const bool has_expired =
         l->reclaims_from != 0 ||
         (s->session != 0 && fs_lock_session_left_ns(fs) <= 0);
-    const bool sees_all = s->loaded && s->renewed_revision > 0;
+    const bool sees_all = s->renewed_revision > 0;
     return fs->options.lost_locks == FS_LOST_PAUSE && has_only_mutexes &&
            has_expired && sees_all && list_is_empty(&l->others) &&
            (!fs_locks_are_scoped(fs) || has_one_name(l));

@@ -73,3 +73,30 @@ void fs_family_visit(struct fs_family *f, uint32_t id,
         at = at == top ? NULL : at->sibling;
     }
 }
+
+static void mark_listed(struct fs_family *f, const uint32_t *ids, size_t count,
+                        bool is_listed)
+{
+    for (size_t i = 0; i < count; i++) {
+        struct fs_relative *r = fs_family_find(f, ids[i]);
+        if (r != NULL) {
+            r->is_listed = is_listed;
+        }
+    }
+}
+
+void fs_family_visit_all(struct fs_family *f, const uint32_t *ids, size_t count,
+                         void (*visit)(void *arg, uint32_t id), void *arg)
+{
+    mark_listed(f, ids, count, true);
+    for (size_t i = 0; i < count; i++) {
+        uint32_t eldest = ids[i];
+        const struct fs_relative *r = fs_family_find(f, eldest);
+        for (size_t depth = 0; r != NULL && depth < FS_ANCESTORS_MAX; depth++) {
+            eldest = r->is_listed ? r->id : eldest;
+            r = fs_family_find(f, r->parent);
+        }
+        fs_family_visit(f, eldest, visit, arg);
+    }
+    mark_listed(f, ids, count, false);
+}

@@ -10,6 +10,7 @@ struct fs_relative {
     uint32_t id, parent;
     struct fs_relative *child, *sibling; /* its first child, and the next one */
     bool is_visited;
+    bool is_listed; /* during fs_family_visit_all() */
 };
 
 /* Zeroed, it is empty. It includes neither process 1 nor this process. */
@@ -30,5 +31,9 @@ uint32_t fs_family_parent(const struct fs_family *f, uint32_t id);
  * those that are marked as visited, and marks the others. */
 void fs_family_visit(struct fs_family *f, uint32_t id,
                      void (*visit)(void *arg, uint32_t id), void *arg);
+/* The same for several processes. One that descends from another comes after
+ * it, even if its ID is lower. */
+void fs_family_visit_all(struct fs_family *f, const uint32_t *ids, size_t count,
+                         void (*visit)(void *arg, uint32_t id), void *arg);
 
 #endif

@@ -23,10 +23,11 @@ import time
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 from bugs import BUGS, CHANGES, MACHINES, MEMBERS, RARE, SQUALLS, STALLS, TIMING
 from client_bugs import CLIENT_BUGS
+from hold_bugs import HOLD_BUGS
 from mount_bugs import MOUNT_BUGS
 from share_bugs import SHARE_BUGS
 
-BUGS = BUGS + CLIENT_BUGS + MOUNT_BUGS + SHARE_BUGS
+BUGS = BUGS + CLIENT_BUGS + HOLD_BUGS + MOUNT_BUGS + SHARE_BUGS
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 SEED_SECONDS = 60  # a run takes a fraction of one; a bug may make it hang
@@ -106,7 +107,7 @@ def build(directory, more):
             sys.exit(done.stdout)
     done = subprocess.run(["ninja", "-C", out, "tests/sim/keelfs-sim",
                            "tests/sim/read_lease_walks", "tests/client/mirror/client_sim",
-                           "tests/cmd/share_sim", *more], **quiet)
+                           "tests/cmd/share_sim", "tests/lib/base/base_test", *more], **quiet)
     if done.returncode != 0:
         sys.exit(done.stdout)
     return os.path.join(out, "tests/sim/keelfs-sim")
@@ -164,6 +165,15 @@ def hunt_share(simulator, environment, first_seed, seeds):
     return min(((int(seed) - first_seed + 1, why) for seed, why in found), default=(None, "not found"))
 
 
+def hunt_hold(simulator, environment, first_seed, seeds):
+    """The simulation of a lock's holders."""
+    done = subprocess.run(
+        [os.path.join(os.path.dirname(simulator), "../lib/base/base_test"), "-f", "hold.*"],
+        env=dict(environment, SEED=str(first_seed), HOLD_SEEDS=str(seeds)), capture_output=True, text=True)
+    found = re.search(r"seed (\d+) FAILED: (.*)", done.stderr)
+    return (int(found.group(1)) - first_seed + 1, found.group(2)) if found else (None, "not found")
+
+
 def hunt_mounts(simulator, environment, first_seed):
     """Each of its programs has to find it, on real mounts. The torture needs Debian's Python."""
     environment = dict(environment, SEED=str(first_seed),
@@ -187,6 +197,8 @@ def hunt(simulator, name, first_seed, seeds):
     environment = dict(os.environ, KEELFS_PLANTED=name)
     if any(name == bug[0] for bug in CLIENT_BUGS):
         return hunt_client(simulator, environment, first_seed, seeds)
+    if any(name == bug[0] for bug in HOLD_BUGS):
+        return hunt_hold(simulator, environment, first_seed, seeds)
     if any(name == bug[0] for bug in MOUNT_BUGS):
         return hunt_mounts(simulator, environment, first_seed)
     if any(name == bug[0] for bug in SHARE_BUGS):

@@ -10,7 +10,7 @@ import sys
 
 SIGNALS = {signal.SIGSEGV, signal.SIGABRT, signal.SIGBUS, signal.SIGFPE, signal.SIGILL}
 RECORD = struct.Struct("=xB2xI8xI28x16s")  # of struct acct_v3: the version, wait status, PID and name
-NAMES = (b"keelfs", b"mount.keelfs", b"mount.fuse.keel", b"supervisor")  # how the names of its threads begin
+NAMES = (b"keelfs", b"mount.keelfs", b"mount.fuse.keel", b"supervisor", b"fence")  # how the names of its threads begin
 ACCT = "import ctypes, os, sys; ctypes.CDLL(None).acct(os.fsencode(sys.argv[1]))"
 
 

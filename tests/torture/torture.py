@@ -23,7 +23,7 @@ import sys
 import threading
 import time
 
-from harness import cluster
+from harness import cluster, handover
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 
@@ -94,6 +94,10 @@ class FaultyMember(Member):
             if self.process is not None:
                 self.reap()
             self.spawn()
+
+    def reload(self):
+        self.remove_clock_memory()
+        handover.hand_over(self)
 
     def reap(self, limit=20):
         """Every end but a clean stop passes here."""
@@ -269,6 +273,18 @@ class Torture:
         for m in self.members if self.random.random() < 1 / 3 else [self.holder()]:
             self.cut(m, True, True)
         self.lasts_as_long_as_a_lock()
+        self.wires.heal()
+
+    def reload_in_cut(self):
+        """The holder's member is reloaded, mostly while its jobs are paused."""
+        m = self.holder()
+        is_serving = m.alive() and m.is_ready() and m.binary is None
+        for other in self.members if self.random.random() < 1 / 3 else [m]:
+            self.cut(other, True, True)
+        self.lasts(LOCK_LASTS - 5, LOCK_LASTS + 3)
+        if is_serving and m.alive():
+            m.reload()
+        self.lasts()
         self.wires.heal()
 
     def long_stop(self):
@@ -466,7 +482,8 @@ class Torture:
 
     FAULTS = [kill_one, kill_leader, kill_leader, kill_all, pause, pause, isolate, isolate, one_way, one_way,
               lose_packets, fill_disk, power_cut, failed_sync, replace_member, compact, compact, defragment,
-              flip_bits, flip_bits, step_clock, step_clock, slow_link, slow_disk, long_cut, long_stop]
+              flip_bits, flip_bits, step_clock, step_clock, slow_link, slow_disk, long_cut, long_stop,
+              reload_in_cut]
 
     # --- a run ---
 
@@ -542,6 +559,7 @@ class Torture:
             self.runners = [pid for pid in self.runners if os.waitpid(pid, os.WNOHANG)[0] == 0]
             return not self.runners
         tap.wait_until(have_ended, 4 * LOCK_LASTS, "the end of the jobs", pause=0.1)
+        tap.wait_until(lambda: not jobs.paused(self.base), LOCK_LASTS, "the end of all pauses", pause=0.1)
 
     def heal(self):
         self.wires.heal()

@@ -10,7 +10,7 @@ import subprocess
 
 from harness import calls, commands, metrics, remote, rig, tap
 from harness.cable import Cable
-from harness.locks import Job, own_interface
+from harness.locks import Job, ip_link, own_interface
 from harness.member import Member, standalone
 from harness.tap import expect, expect_equal, test
 
@@ -149,9 +149,10 @@ def under_the_name_etcdctl_the_command_runs_on(base):
 
 @test(limit=120, needs=("ip",))
 def a_command_runs_on_while_the_network_is_down_on_purpose(base):
-    own_interface("down")
+    own_interface()
     with site_of(base) as site:
         site.hold("--ttl=5")
+        ip_link("set", "near", "down")
         site.cable.cut()
         site.run("lock", "l", "true")
         site.job.works()
@@ -162,8 +163,19 @@ def a_command_runs_on_while_the_network_is_down_on_purpose(base):
 
 
 @test(limit=120, needs=("ip",))
+def a_vanished_adapter_pauses_the_command_beside_a_spare_port(base):
+    own_interface()
+    with site_of(base) as site:
+        site.hold("--ttl=5")
+        ip_link("delete", "near")
+        site.cable.cut()
+        site.run("lock", "l", "true")
+        expect_equal(site.job.state(), "paused")
+
+
+@test(limit=120, needs=("ip",))
 def a_lost_carrier_pauses_the_command(base):
-    own_interface("no carrier")
+    own_interface()
     with site_of(base) as site:
         site.hold("--ttl=5")
         site.cable.cut()

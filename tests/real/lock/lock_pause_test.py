@@ -11,84 +11,16 @@ import signal
 import subprocess
 import sys
 
-from harness import calls, cluster, rig, tap
-from harness.cable import Cable
+from harness import cluster, rig, tap
 from harness.joined import machines
-from harness.locks import Job, own_interface, refused
+from harness.lock_holders import CabledMounts, Holder, ctl, is_free, take
+from harness.locks import Job, freezer_parent, ip_link, own_interface
 from harness.member import Member, standalone
 from harness.remote import Remote, run
 from harness.service import Service
 from harness.tap import expect, expect_equal, test
 
 NEEDS = ("flock",)
-
-
-class Holder(Job):
-    """A job under `flock`, which has begun."""
-
-    def __init__(self, base, lock, *flags, inner=()):
-        super().__init__("%s/job-%s" % (base, lock.replace("/", "-")[len(base):]))
-        self.lock = lock
-        self.process = subprocess.Popen(["flock", *flags, lock, *inner, *self.words], stdin=subprocess.DEVNULL)
-        self.works()
-
-    def finishes(self):
-        self.works()
-        self.end()
-        expect_equal([self.process.wait(), self.is_done()], [0, True], "the end of " + self.lock)
-
-    def is_killed(self, steps=None):
-        expect_equal(self.process.wait(), -signal.SIGKILL, "the status of " + self.lock)
-        self.becomes("ended")
-        expect(not self.is_done() and steps in (None, self.steps()), "the holder of %s has run on" % self.lock)
-
-
-def is_free(path):
-    with open(path, "a") as file:
-        return not refused(fcntl.flock, file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-
-
-def take(path):
-    with open(path, "a") as file:
-        fcntl.flock(file, fcntl.LOCK_EX)
-
-
-def ctl(server, *words):
-    done = run("--endpoints", server.endpoint, "--command-timeout=60s", *words)
-    expect_equal(done.returncode, 0, done.stderr)
-    return done.stdout
-
-
-class CabledMounts:
-    """A server with a mount that stays connected, and mounts of /app behind a cable."""
-
-    def __init__(self, stack, base, kind="keelfs"):
-        self.stack, self.base = stack, rig.directory(base)
-        self.server = self.start(standalone(self.base, kind))
-        self.cable = Cable(self.server.port)
-        self.near = self.start(Remote(self.base, self.server.endpoint, "near", rig.PATIENT)).root + "/app"
-        os.mkdir(self.near)
-
-    def start(self, node):
-        self.stack.enter_context(contextlib.closing(node)).start()
-        return node
-
-    def far(self, name, has_prefix=False):
-        """Returns the mount, with the attribute `app`."""
-        mount = self.start(Remote(self.base, self.cable.endpoint, name, rig.PATIENT + ",prefix=/app/" * has_prefix))
-        mount.app = mount.root + "/app" * (not has_prefix)
-        return mount
-
-    def hold(self, mount, name, *flags, **more):
-        calls.put("%s/%s" % (self.near, name), b"")
-        return Holder(self.base, "%s/%s" % (mount.app, name), *flags, **more)
-
-    def await_expiry(self):
-        tap.wait_until(lambda: not ctl(self.server, "lease", "list").splitlines()[1:], 60, "the end of the leases", pause=0.5)
-
-    def compact(self):
-        revision = json.loads(ctl(self.server, "put", "/other", "1", "-w", "json"))["header"]["revision"]
-        ctl(self.server, "compaction", str(revision))
 
 
 def cut_off_holders(stack, base):
@@ -147,12 +79,11 @@ def a_holder_outlasts_a_lost_quorum_and_a_reload_and_its_parent_sees_no_stop(bas
         leader.freeze()
         reloaded.freeze()
         holders[0].becomes("paused")
-        if os.geteuid() == 0:
-            expect_equal(os.waitid(os.P_PID, holders[0].process.pid, os.WSTOPPED | os.WNOHANG), None, "what a shell would see")
         old = kept.pid
         os.kill(old, signal.SIGUSR2)
         tap.wait_until(lambda: kept.output().count("started with its data") == 2, 60, "the reload")
         expect_equal(holders[0].state(), "paused")
+        expect_equal(os.waitid(os.P_PID, holders[0].process.pid, os.WSTOPPED | os.WNOHANG), None, "what a shell would see")
         leader.thaw()
         reloaded.thaw()
         for holder in holders:
@@ -176,7 +107,7 @@ def a_holder_that_is_traced_or_stopped_by_others_continues_unless_they_keep_it_s
         os.kill(continued.pid(), signal.SIGCONT)  # as `keelfs lock` does for a command that it has paused
         ctl(site.server, "lease", "grant", "2")
         site.await_expiry()
-        expect_equal(continued.state(), "paused")
+        continued.becomes("paused")  # without a freezer, it is stopped again
         site.cable.mend()
         for holder in (traced, twice, continued):
             holder.finishes()
@@ -187,10 +118,11 @@ def a_holder_that_is_traced_or_stopped_by_others_continues_unless_they_keep_it_s
 
 @test(limit=120, needs=(*NEEDS, "ip"))
 def a_holder_runs_on_while_the_network_is_down_on_purpose(base):
-    own_interface("down")
+    own_interface()
     with contextlib.ExitStack() as stack:
         site = CabledMounts(stack, base)
         holder = site.hold(site.far("far"), "a")
+        ip_link("set", "near", "down")
         site.cable.cut()
         take(site.near + "/a")
         holder.works()
@@ -340,6 +272,15 @@ def status_and_locks_name_a_paused_and_an_ended_holder(base):
     holder.is_killed()
     tap.wait_until(lambda: "/job" in problems().get("lock_holder_ended", ""), 60, "the note")
     expect("was ended" in web.attempt("locks").stderr, "keelfs locks names no ended holder")
+    if freezer_parent() is not None:
+        left = Holder(os.path.dirname(n1.root), n1.mount + "/left")
+        n2.stop()
+        left.becomes("paused")
+        expect("lock_holder_abandoned" not in problems(), "a holder counts as abandoned beside its mount")
+        n1.stop(signal.SIGKILL)
+        expect("process %d" % left.pid() in problems()["lock_holder_abandoned"], "status names no abandoned holder")
+        left.process.kill()
+        os.kill(left.pid(), signal.SIGKILL)
 
 
 if __name__ == "__main__":

@@ -109,9 +109,9 @@ def stop(base, net, n1, n2, n3):
 
 
 def cut_off(net, m, name):
-    """The state "t" shows that the unit permits ptrace."""
+    """The cgroup shows that the unit may use the freezer."""
     net.filter(2, [net.from_node(n) for n in (1, 3)])
-    m.eventually("grep 'State:.*tracing stop' /proc/$(systemctl show -P MainPID %s)/status" % name)
+    m.eventually("grep /keelfs-paused- /proc/$(systemctl show -P MainPID %s)/cgroup" % name)
 
 
 def cuts(base, net, n1, n2, n3):
