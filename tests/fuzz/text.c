@@ -112,7 +112,7 @@ static void urls(const char *text)
 
 static void txn(struct bytes text)
 {
-    struct txn_text t = {.part = TXN_COMPARES};
+    struct txn_text t = {.is_for_mount = text.size % 2 == 0};
     struct fault fault;
     enum status st = ST_OK;
     while (st == ST_OK && text.size > 0) {
