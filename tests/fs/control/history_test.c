@@ -25,8 +25,8 @@ static uint64_t present(void)
 
 TEST(history, a_time_that_overflows_is_in_the_future)
 {
-    static const char *const times[] = {"2300-01-01", "2600-01-01",
-                                        "9999-12-31T23:59:59.9Z"};
+    static const char *const times[] = {
+        "2300-01-01T00:00Z", "2600-01-01T00:00Z", "9999-12-31T23:59:59.9Z"};
     rig_begin(&r, "");
     const uint64_t at = rig_walk(&r, ".keelfs/at");
     for (size_t i = 0; i < count_of(times); i++) {

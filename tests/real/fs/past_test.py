@@ -82,10 +82,10 @@ def compacted_and_future_revisions_are_refused(_tree):
             expect_equal(early.read(), b"1", "a file that was open before the compaction")
         expect_equal(calls.read(at + "%d/f" % (last - 1)), b"3", "the compacted revision")
         expect_equal(calls.errno_of(os.stat, at + str(last - 2)), "ESTALE", "before it")
-        for name in ("2020-01-01", "0001-01-01"):
+        for name in ("2020-01-01T00:00Z", "0001-01-01T00:00Z"):
             expect_equal(calls.errno_of(os.stat, at + name), "ESTALE", "a time before it")
         expect_equal(calls.errno_of(os.stat, at + str(last + 1)), "EINVAL", "a revision to come")
-        for name in ("2200-01-01T00:00:00Z", "2600-01-01"):
+        for name in ("2200-01-01T00:00:00Z", "2600-01-01T00:00Z"):
             expect_equal(calls.errno_of(os.stat, at + name), "EINVAL", "a time to come")
         for name in ("0", "-1", "someday", "@-5x", "12x", "2026-13-01"):
             expect_equal(calls.errno_of(os.stat, at + name), "ENOENT", name)
