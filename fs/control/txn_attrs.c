@@ -3,6 +3,7 @@
 #include <inttypes.h>
 
 #include "fs/core/access/owners.h"
+#include "fs/core/access/role_paths.h"
 #include "fs/core/attr.h"
 #include "fs/core/path.h"
 #include "fs/core/target.h"
@@ -51,13 +52,13 @@ static bool is_pinned(struct fs *fs, const struct txn_text *t, struct bytes key,
 }
 
 /* An existing directory keeps all but its mode and owners, and a new one gets
- * the owners' mark, as from mkdir. */
+ * the marks for owners and for the keys of roles, as from mkdir. */
 static enum status complete_directory(struct fs *fs, const struct txn_text *t,
                                       struct bytes key, struct fs_record *r,
-                                      struct fault *reterr)
+                                      struct buf *mark, struct fault *reterr)
 {
     struct kv_item item;
-    struct fs_record old;
+    struct fs_record old = {};
     bool exists;
     if (!is_pinned(fs, t, key, &exists)) {
         return fault_set(reterr, ST_INVALID,
@@ -65,12 +66,17 @@ static enum status complete_directory(struct fs *fs, const struct txn_text *t,
                          "mod(\"DIRECTORY/\") = \"0\", with the revision that "
                          "this mount shows for it");
     }
-    if (exists && kv_peek(fs->kv, key, &item) &&
-        fs_record_read(item.attrs, &old)) {
+    const bool has_record = exists && kv_peek(fs->kv, key, &item) &&
+                            fs_record_read(item.attrs, &old);
+    const bool had_mode = has_record && (old.given & FS_GIVEN_MODE) != 0;
+    if (has_record) {
         fs_record_give(&old, r);
         *r = old;
     } else {
         r->xattrs = fs_owners_inherited(fs, key);
+    }
+    if (!had_mode) {
+        fs_role_mark_directory(fs, key, r, mark);
     }
     return ST_OK;
 }
@@ -79,7 +85,7 @@ static enum status complete_put(struct fs *fs, struct txn_text *t,
                                 struct kv_put *put, struct fs_record *r,
                                 struct fault *reterr)
 {
-    scoped_buf encoded = {0};
+    scoped_buf encoded = {0}, mark = {0};
     const bool is_directory = fs_key_is_marker(put->key);
     const bool is_ordinary = r->kind == 0 && r->xattrs.size == 0;
     if (is_directory && (!is_ordinary || put->value.size > 0)) {
@@ -95,7 +101,8 @@ static enum status complete_put(struct fs *fs, struct txn_text *t,
     }
     fs_owners_store(fs, put->key, r);
     const enum status st =
-        is_directory ? complete_directory(fs, t, put->key, r, reterr) : ST_OK;
+        is_directory ? complete_directory(fs, t, put->key, r, &mark, reterr)
+                     : ST_OK;
     fs_record_write(r, &encoded);
     put->attrs = arena_copy(&t->arena, buf_bytes(&encoded));
     return st;

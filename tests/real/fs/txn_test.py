@@ -153,6 +153,7 @@ def a_transaction_creates_private_files_and_reads_their_modes(tree):
     key = os.stat(tree.b + "/modes/key")
     expect_equal((os.stat(tree.b + "/modes").st_mode, key.st_mode, key.st_uid, key.st_gid), (0o40750, 0o100640, 54321, 54322))
     expect_equal((os.readlink(tree.b + "/modes/link"), os.getxattr(tree.b + "/modes/key", "user.note")), ("key", b"hi"))
+    expect_equal(os.getxattr(tree.b + "/modes", "user.keelfs.role_keys"), b"closed", "the mark that mkdir sets too")
     made = int(os.getxattr(tree.b + "/modes/key", "user.keelfs.mod_revision"))
     expect_equal(ask(tree.b, "\nget --stat /modes/key\nget --stat /modes/\nget --stat /modes/none\n\n\n"),
                  'SUCCESS\n\n%d 100640 54321 54322 "a\\n\\xff" "user.note" "hi"\n\n%d\n\n0\n' % (made, made))
