@@ -55,6 +55,7 @@ struct known_service known_service_of(struct arena *arena,
 {
     struct known_service known = {.reloads = units->size > 0};
     scoped_buf checks = {0}, patterns = {0}, keywords = {0};
+    scoped_buf compiled = {0}, compilers = {0};
     registry_each (unit, units) {
         scoped_buf row = {0};
         const bool has_row = read_row(unit, &row);
@@ -71,10 +72,16 @@ struct known_service known_service_of(struct arena *arena,
         if (!fields_has(&row, "OWN_LINES", "")) {
             unit_list_add(&keywords, fields_get(&row, "OWN_LINES"));
         }
+        if (!fields_has(&row, "COMPILE", "")) {
+            unit_list_add(&compiled, fields_get(&row, "COMPILED"));
+            unit_list_add(&compilers, fields_get(&row, "COMPILE"));
+        }
     }
     known.check = join(arena, &checks, "(", " && ", ")");
     known.ignore = join(arena, &patterns, "", " ", "");
     known.own_lines = join(arena, &keywords, "", " ", "");
+    known.compiled = join(arena, &compiled, "", " ", "");
+    known.compile = join(arena, &compilers, "(", " && ", ")");
     return known;
 }
 

@@ -10,6 +10,8 @@ struct known_service {
     const char *check;     /* all of their checks, or "" */
     const char *ignore;    /* patterns, separated by spaces */
     const char *own_lines; /* their first words, separated by spaces */
+    const char *compiled;  /* patterns, separated by spaces */
+    const char *compile;   /* the command that builds those files, or "" */
     bool needs_restart;    /* a row says so */
     bool reloads;          /* each has a row that says that a reload suffices */
     bool keeps_own_writes;

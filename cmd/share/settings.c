@@ -109,6 +109,8 @@ static void add_known(struct arena *arena, const struct buf *variables,
         s->keeps_own_writes = known.keeps_own_writes;
     }
     s->own_lines = s->keeps_own_writes ? known.own_lines : "";
+    s->compiled = known.compiled;
+    s->compile = known.compile;
 }
 
 struct share_settings share_settings_of(struct arena *arena, const char *name,
@@ -125,6 +127,7 @@ struct share_settings share_settings_of(struct arena *arena, const char *name,
         .reload = copy(arena, variables, "RELOAD"),
         .check = copy(arena, variables, "CHECK"),
         .ignore = copy(arena, variables, "IGNORE"),
+        .reads = copy(arena, variables, "READS"),
         .owners = copy(arena, variables, "OWNERS"),
         .restarts = fields_has(variables, "RESTART", "yes") ||
                     (fields_has(variables, "RESTART", RESTART_IF_UNCHECKED) &&

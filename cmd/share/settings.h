@@ -32,6 +32,12 @@ struct share_settings {
     /* What the daemon itself writes stays on this machine. */
     bool keeps_own_writes;
     const char *own_lines; /* see own_writes_join(); may be "" */
+    /* Paths in other shares for which the service is reloaded too, separated by
+     * spaces. */
+    const char *reads;
+    /* From the table of services: patterns for the files that each machine
+     * compiles for itself, and the shell command for that. Both may be "". */
+    const char *compiled, *compile;
 };
 
 /* Returns $KEELFS_ROOT, which precedes the paths of a share's own files, or "".

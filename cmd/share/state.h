@@ -40,6 +40,9 @@
  * and an ID, as in "reset 123". The second says that dpkg has run. */
 #define SHARE_REQUEST  "order"
 #define SHARE_PACKAGED "packaged"
+/* It removes this one too, which says that another share's files have changed.
+ */
+#define SHARE_NEIGHBORS "neighbors"
 #define REQUEST_WORDS                                                          \
     {                                                                          \
         "wait", "reset", "publish"                                             \

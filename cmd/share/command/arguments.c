@@ -98,6 +98,21 @@ static bool is_inside(const char *one, const char *other)
            roots_resolve_local(other, b, NULL) == ST_OK && path_is_within(a, b);
 }
 
+/* A path stays in the share that has it, and this one only reloads its service
+ * for it. Spaces separate such paths. */
+static bool add_read_path(struct choices *c, const char *path)
+{
+    char real[PATH_MAX];
+    const bool is_read =
+        roots_resolve_local(path, real, NULL) == ST_OK &&
+        strpbrk(real, " \t\n") == NULL &&
+        existing_overlap(&c->plan->arena, c->share, real, true) != NULL;
+    if (is_read) {
+        add_word(c, "READS", real);
+    }
+    return is_read;
+}
+
 /* A path takes the first variable that is free. */
 static void add_root(struct choices *c, const char *path)
 {
@@ -111,6 +126,9 @@ static void add_root(struct choices *c, const char *path)
             return;
         }
         vacant = old[0] == '\0' ? i : vacant;
+    }
+    if (vacant > 0 && add_read_path(c, path)) {
+        return;
     }
     if (vacant == SHARE_ROOTS_MAX) {
         ctl_fail(CTL_ERROR,
@@ -325,6 +343,24 @@ static const char *name_share(struct choices *c)
     return arena_text(&p->arena, id);
 }
 
+/* A new machine may get the service's unit from the share itself. */
+static void await_shared_unit(struct choices *c)
+{
+    scoped_buf unit = {0}, file = {0}, source = {0};
+    const char *path;
+    buf_printf(&unit, "%s.service", c->share);
+    buf_printf(&file, SHARE_UNITS_DIR "/%s", buf_text(&unit));
+    (void)find_source(settings_of(c).mount, buf_text(&file), &source);
+    for (size_t i = 0; (path = args_item(c->args, "directory", i)) != NULL;
+         i++) {
+        if (strcmp(path, buf_text(&file)) == 0 &&
+            is_in_cluster(buf_text(&source))) {
+            unit_list_add(&c->survey.units, buf_text(&unit));
+            unit_list_add(&c->survey.deciding, buf_text(&unit));
+        }
+    }
+}
+
 static void survey_service(struct choices *c)
 {
     scoped_buf usual = {0};
@@ -349,6 +385,9 @@ static void survey_service(struct choices *c)
     for (size_t i = 0; i < c->units.count; i++) {
         unit_list_add(&c->survey.units, c->units.all[i].id);
         unit_list_add(&c->survey.deciding, c->units.all[i].id);
+    }
+    if (c->units.count == 0) {
+        await_shared_unit(c);
     }
 }
 

@@ -10,6 +10,7 @@
 #include "cmd/local/units.h"
 #include "cmd/share/command/agent_check.h"
 #include "cmd/share/daemons.h"
+#include "cmd/share/local/neighbors.h"
 #include "cmd/share/local/packages.h"
 #include "cmd/share/local/reserved.h"
 #include "cmd/share/local/roots.h"
@@ -122,6 +123,23 @@ const char *existing_overlap(struct arena *arena, const char *name,
     return NULL;
 }
 
+void existing_warn_readers(const char *name, const char *root)
+{
+    scoped_arena arena = {0};
+    const struct shares shares = find_all(&arena);
+    for (size_t i = 0; i < shares.count; i++) {
+        scoped_buf reads = {0};
+        names_split(shares.all[i].reads, &reads);
+        registry_each (path, &reads) {
+            if (path_is_within(path, root) &&
+                strcmp(shares.all[i].name, name) != 0) {
+                ctl_note("Warning: %s reads %s too, and will miss its changes.",
+                         shares.all[i].name, path);
+            }
+        }
+    }
+}
+
 /* Most machines with an agent have never had a share, and need not ask systemd.
  */
 enum status shares_check_agent(const struct agent_settings *agent,
@@ -155,7 +173,7 @@ enum status shares_check_agent(const struct agent_settings *agent,
 
 static void put_flags(const struct share_settings *s, struct buf *to)
 {
-    scoped_buf patterns = {0};
+    scoped_buf patterns = {0}, reads = {0};
     buf_puts(to, s->restarts ? " --restart" : "");
     buf_puts(to, s->has_trial ? "" : " --no-trial");
     if (s->check[0] != '\0' && !s->has_known_check) {
@@ -165,6 +183,11 @@ static void put_flags(const struct share_settings *s, struct buf *to)
     if (s->reload[0] != '\0') {
         buf_puts(to, " --reload ");
         quote_shell_word(to, s->reload);
+    }
+    names_split(s->reads, &reads);
+    registry_each (path, &reads) {
+        buf_puts(to, " --directory ");
+        quote_shell_word(to, path);
     }
     names_split(s->ignore, &patterns);
     registry_each (pattern, &patterns) {
@@ -257,6 +280,7 @@ bool existing_remove(const char *name)
     bind_mount_remove_drop_ins(name);
     records_init(&records, name);
     records_forget(&records);
+    neighbors_wake(name);
     packages_remove_hooks();
     return systemctl("daemon-reload", NULL, NULL);
 }

@@ -17,5 +17,8 @@ void existing_list(void);
 void existing_print_flags(const struct share_settings *s);
 /* Stops and disables the share, and removes what `keelfs share` has written. */
 bool existing_remove(const char *name);
+/* Names the other shares that read a path in this root, which is to be dropped.
+ */
+void existing_warn_readers(const char *name, const char *root);
 
 #endif

@@ -121,7 +121,7 @@ static bool is_shared(const struct share_settings *s, const char *path)
 static void describe(struct share_plan *p)
 {
     const struct share_settings *s = &p->settings;
-    scoped_buf local = {0};
+    scoped_buf local = {0}, reads = {0};
     if (s->has_service) {
         describe_units(p);
     }
@@ -143,6 +143,8 @@ static void describe(struct share_plan *p)
             unit_list_add(&local, path);
         }
     }
+    names_split(s->reads, &reads);
+    print_list("Reads:", &reads);
     print_list("Local:", &local);
     if (s->has_known_check) {
         (void)printf("Check:     %.*s%s (from the table of services)\n",

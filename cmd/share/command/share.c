@@ -25,7 +25,8 @@
 const struct ctl_flag ctl_share_flags[] = {
     {"directory", 0, CTL_LIST, "",
      "<PATH> Share this directory or file, instead of what keelfs finds; may "
-     "be repeated, and adds to an existing share"},
+     "be repeated, and adds to an existing share; if another share has the "
+     "path, only reload the service for it"},
     {"source", 0, CTL_TEXT, "",
      "<PATH> Keep the first directory at this path on the mount; by default at "
      "its own path"},
@@ -356,6 +357,26 @@ static bool is_named(const struct args *a, const char *root)
     return is;
 }
 
+/* Returns false if none of the paths that the service only reads is named. */
+static bool drop_reads(const struct args *a, const struct share_settings *s,
+                       struct buf *variables)
+{
+    scoped_buf reads = {0}, kept = {0};
+    bool has_dropped = false;
+    names_split(s->reads, &reads);
+    registry_each (path, &reads) {
+        if (is_named(a, path)) {
+            has_dropped = true;
+        } else {
+            buf_printf(&kept, "%s%s", kept.size > 0 ? " " : "", path);
+        }
+    }
+    if (has_dropped) {
+        fields_set(variables, "READS", buf_text(&kept));
+    }
+    return has_dropped;
+}
+
 /* Moves the other paths up. Returns false if there is none. */
 static bool drop_roots(const struct args *a, const struct share_settings *s)
 {
@@ -374,7 +395,7 @@ static bool drop_roots(const struct args *a, const struct share_settings *s)
                        s->roots[i].source);
         }
     }
-    if (kept == s->roots_count) {
+    if (!drop_reads(a, s, &variables) && kept == s->roots_count) {
         ctl_fail(CTL_ERROR, "the share %s has no such path: see 'keelfs share'",
                  s->name);
     }
@@ -431,6 +452,11 @@ static void stop(const struct args *a, const char *name)
         requests_let_finish(&s);
     }
     differences_name_edits(&s, stopped_roots(a, &s));
+    for (size_t i = 0; i < s.roots_count; i++) {
+        if ((stopped_roots(a, &s) >> i & 1) != 0) {
+            existing_warn_readers(s.name, s.roots[i].local);
+        }
+    }
     if (args_given(a, "directory") && drop_roots(a, &s)) {
         (void)printf("This machine keeps those files, and shares only the "
                      "other paths of %s.\n",

@@ -21,7 +21,7 @@ struct local_scan {
     struct outer_watch {
         int number;
         const char *name;
-    } outer[SHARE_ROOTS_MAX + 4];
+    } outer[SHARE_ROOTS_MAX + 8];
     size_t outer_count;
     /* When the first event since the last scan came, and when the next scan is
      * due; 0 if none is. */

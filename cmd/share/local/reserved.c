@@ -76,6 +76,10 @@ void reserved_add_patterns(const char *real, struct buf *to)
             unit_list_add(to, pattern);
         }
     }
+    /* An election has a drop-in among those of its service. */
+    if (fnmatch(SHARE_UNITS_DIR "/*.d", real, FNM_PATHNAME) == 0) {
+        add_pattern(to, real, "/keelfs*");
+    }
 }
 
 static enum status check_not_installed(const char *real, struct fault *reterr)
@@ -96,12 +100,46 @@ static enum status check_not_installed(const char *real, struct fault *reterr)
 
 /* --- settings, data and mounts --- */
 
+/* Whether the path is the unit `name`, its directory of drop-ins, or one of
+ * those. `name` may be a pattern. */
+static bool defines_unit(const char *path, const char *name)
+{
+    scoped_buf pattern = {0};
+    buf_printf(&pattern, SHARE_UNITS_DIR "/%s?(.d|.d/!(keelfs*))", name);
+    return fnmatch("keelfs*", name, 0) != 0 &&
+           fnmatch(buf_text(&pattern), path,
+                   FNM_EXTMATCH | FNM_PATHNAME | FNM_NOESCAPE) == 0;
+}
+
+/* The rest of that directory has keelfs's units, and says which services each
+ * machine has enabled or masked. */
+static enum status check_own_unit(const struct share_settings *s,
+                                  const char *path, struct fault *reterr)
+{
+    scoped_buf units = {0};
+    bool is_allowed = !roots_overlap(SHARE_UNITS_DIR, path);
+    names_split(s->units, &units);
+    registry_each (unit, &units) {
+        scoped_buf template = {0};
+        buf_printf(&template, "%.*s@.service", (int)strcspn(unit, "@"), unit);
+        is_allowed |=
+            defines_unit(path, unit) || defines_unit(path, buf_text(&template));
+    }
+    return is_allowed
+               ? ST_OK
+               : fault_set(reterr, ST_INVALID,
+                           "cannot share %s, because keelfs itself needs "
+                           "%s: a service's share can have only its own "
+                           "NAME.service and NAME.service.d from there",
+                           path, SHARE_UNITS_DIR);
+}
+
 static enum status check_not_needed(const struct share_settings *s,
                                     const char *path, struct fault *reterr)
 {
-    const char *const needed[] = {
-        "/etc/keelfs",     "/etc/default/keelfs", SHARE_UNITS_DIR, "/usr/bin",
-        "/var/lib/keelfs", SHARE_RECORDS_DIR,     "/run/systemd"};
+    const char *const needed[] = {"/etc/keelfs",     "/etc/default/keelfs",
+                                  "/usr/bin",        "/var/lib/keelfs",
+                                  SHARE_RECORDS_DIR, "/run/systemd"};
     char point[PATH_MAX], shown[PATH_MAX];
     for (size_t i = 0; i < count_of(needed); i++) {
         if (roots_overlap(needed[i], path)) {
@@ -224,6 +262,7 @@ enum status reserved_check(const struct share_settings *s, size_t root,
                            const char *real, struct fault *reterr)
 {
     enum status st = check_not_needed(s, real, reterr);
+    st = st == ST_OK ? check_own_unit(s, real, reterr) : st;
     st = st == ST_OK ? check_not_installed(real, reterr) : st;
     st = st == ST_OK ? check_no_agent(s, root, real, reterr) : st;
     return st == ST_OK ? check_no_release(s, root, real, reterr) : st;

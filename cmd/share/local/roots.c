@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "cmd/local/daemon_units.h"
 #include "cmd/share/local/reserved.h"
 #include "lib/base/mount_table.h"
 #include "lib/base/path.h"
@@ -49,7 +50,11 @@ enum status roots_resolve_local(const char *path, char ret[PATH_MAX],
     (void)snprintf(parent, sizeof parent, "%.*s", (int)(last - path), path);
     const enum status st = resolve(parent, real, reterr);
     if (st == ST_OK) {
-        (void)path_join(strcmp(real, "/") == 0 ? "" : real, last, ret);
+        /* "/" ends with a slash, and so does a parent that is missing. */
+        for (size_t n = strlen(real); n > 0 && real[n - 1] == '/'; n--) {
+            real[n - 1] = '\0';
+        }
+        (void)path_join(real, last, ret);
     }
     return st;
 }
@@ -87,6 +92,7 @@ enum status roots_find_local(const struct share_settings *s,
                          "with 'systemctl edit'");
     }
     ret->roots_count = s->roots_count;
+    names_split(s->compiled, &ret->ignore);
     for (size_t i = 0; i < s->roots_count && st == ST_OK; i++) {
         st = roots_resolve_local(s->roots[i].local, real, reterr);
         if (st == ST_OK) {

@@ -13,7 +13,7 @@
 enum status roots_resolve_local(const char *path, char ret[PATH_MAX],
                                 struct fault *reterr) MUST_USE;
 /* Sets the ledger's local roots, in the arena. It refuses paths that overlap,
- * and refuses or ignores those of reserved.h. */
+ * and refuses or ignores those of reserved.h. It ignores compiled files. */
 enum status roots_find_local(const struct share_settings *s,
                              struct arena *arena, struct ledger *ret,
                              struct fault *reterr) MUST_USE;

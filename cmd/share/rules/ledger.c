@@ -4,7 +4,9 @@
 #include <sys/stat.h>
 
 #include "lib/base/must.h"
+#include "lib/base/path.h"
 #include "lib/base/text.h"
+#include "lib/pki/records.h"
 
 bool versions_have(const struct versions *v, uint64_t fingerprint)
 {
@@ -145,6 +147,15 @@ void ledger_prune(struct ledger *l)
             free(p);
         }
     }
+}
+
+bool path_is_within_any(const char *path, const struct buf *directories)
+{
+    bool is = false;
+    registry_each (directory, directories) {
+        is |= path_is_within(path, directory);
+    }
+    return is;
 }
 
 /* --- summaries --- */

@@ -259,6 +259,8 @@ struct share_path *ledger_next_below(const struct ledger *l, const char *key,
 /* Appends the absolute path on this machine, or on the mount. */
 void ledger_put_path(const struct ledger *l, const char *key, bool is_source,
                      struct buf *to);
+/* Each of the directories ends with a NUL. */
+bool path_is_within_any(const char *path, const struct buf *directories);
 
 /* Makes `e` the path's base. */
 void ledger_agree(struct ledger *l, struct share_path *p,

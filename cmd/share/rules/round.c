@@ -83,6 +83,7 @@ static bool read_all(struct share_world *w)
 {
     const bool was_interrupted =
         w->ledger.needs_reload && !w->memory.has_scanned;
+    w->memory.was_interrupted |= was_interrupted;
     if (!w->take_back(w) || (was_interrupted && !recover_bases(w))) {
         return false;
     }
@@ -308,6 +309,7 @@ static void note_loaded(struct round *r)
     r->ledger->own_failure = (struct failure){0};
     r->world->memory.editing_ns = 0;
     r->world->memory.has_tried_environment = false;
+    r->world->memory.was_interrupted = false;
 }
 
 /* A directory that cannot be removed stays on this machine, like a package's.

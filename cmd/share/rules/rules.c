@@ -83,7 +83,7 @@ void rules_note_package(struct ledger *l, const char *key,
 
 void rules_note_packaging(struct ledger *l, bool is_service_missing)
 {
-    l->own_failure = l->shared_failure = (struct failure){0};
+    rules_forget_failures(l);
     if (is_service_missing && l->has_had_service) {
         l->joined = 0;
         l->serial++;
@@ -535,6 +535,11 @@ static bool may_follow(struct reconciler *r)
 
 /* --- failures --- */
 
+void rules_forget_failures(struct ledger *l)
+{
+    l->own_failure = l->shared_failure = (struct failure){0};
+}
+
 void rules_note_failure(struct ledger *l, struct share_path *p)
 {
     p->failed = path_has_edit(p) ? path_failure_print(l, p) : 0;
@@ -710,10 +715,13 @@ static void choose_trial(struct reconciler *r)
 
 /* --- restarts --- */
 
-/* A daemon gets the variables in such a file only when it starts. */
+/* A daemon gets its unit, and the variables in /etc/default, only when it
+ * starts. An interrupted trial may have started it with another unit. */
 static bool changes_environment(const struct reconciler *r)
 {
-    bool does = r->memory->has_tried_environment;
+    const struct buf *unit_files = &r->facts->unit_files;
+    bool does = r->memory->has_tried_environment ||
+                (r->memory->was_interrupted && unit_files->size > 0);
     ledger_each(p, r->ledger)
     {
         const bool is_incoming =
@@ -723,7 +731,8 @@ static bool changes_environment(const struct reconciler *r)
             scoped_buf path = {0};
             ledger_put_path(r->ledger, p->key, false, &path);
             does |= fnmatch("/etc/@(default|sysconfig)/*", buf_text(&path),
-                            FNM_EXTMATCH) == 0;
+                            FNM_EXTMATCH) == 0 ||
+                    path_is_within_any(buf_text(&path), unit_files);
         }
     }
     return does;

@@ -45,6 +45,8 @@ struct facts {
     uint64_t run; /* changes with each start by hand; 0 unless it runs */
     bool keeps_own_writes; /* see own_writes.h */
     bool restarts;         /* even a plain load interrupts a running daemon */
+    /* The service's unit and drop-ins, if the share has any (unit_files.h). */
+    struct buf unit_files;
     /* The ledger's last serial, as it is recorded apart from the ledger. */
     uint64_t serial;
 
@@ -90,8 +92,9 @@ struct memory {
     uint64_t primary;  /* the last cluster that had a verdict of its own */
     int64_t queued_ns; /* since when a restart has awaited its turn, or 0 */
     bool has_tried_environment; /* the daemon may have other variables */
-    int64_t writing_ns; /* since when a differing file has been open, or 0 */
-    int64_t editing_ns; /* since when edits have ended each trial, or 0 */
+    bool was_interrupted; /* an earlier process has left a load unfinished */
+    int64_t writing_ns;   /* since when a differing file has been open, or 0 */
+    int64_t editing_ns;   /* since when edits have ended each trial, or 0 */
     /* After a failed attempt to publish, the next one waits until then. */
     int64_t publish_ns;
 };
@@ -126,7 +129,7 @@ struct round_plan {
     enum {
         RESTARTS_NOT,
         RESTARTS_AFTER_JOIN, /* the daemon has files from before the share */
-        RESTARTS_FOR_ENVIRONMENT /* a file in /etc/default has changed */
+        RESTARTS_FOR_ENVIRONMENT /* its unit or /etc/default has changed */
     } restarts;
     /* How long the service must then survive. */
     enum {
@@ -179,6 +182,8 @@ void rules_note_package(struct ledger *l, const char *key,
 /* Records that the package manager has run. */
 void rules_note_packaging(struct ledger *l, bool is_service_missing);
 
+/* Allows another attempt, because something outside the share has changed. */
+void rules_forget_failures(struct ledger *l);
 /* Records that the path's edit has failed. */
 void rules_note_failure(struct ledger *l, struct share_path *p);
 /* Whether the local version is one that the cluster lacks. */

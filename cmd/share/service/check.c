@@ -30,18 +30,24 @@ static bool prepare(const void *directory)
            setenv("DIRECTORY", directory, 1) == 0;
 }
 
-static int run(const struct share_settings *s, const char *command,
-               struct child_await await)
+static int run_words(const struct share_settings *s, const char **words,
+                     struct child_await await)
 {
-    const struct child check = {
-        .words = (const char *[]){"/bin/sh", "-c", command, NULL},
-        .input = CHILD_NULL,
-        .prepare = prepare,
-        .arg = s->roots[0].local};
+    const struct child check = {.words = words,
+                                .input = CHILD_NULL,
+                                .prepare = prepare,
+                                .arg = s->roots[0].local};
     await.deadline_ns = job_now_ns() + TIMEOUT_NS;
     await.adds_errors = true;
     await.output_max = OUTPUT_SIZE;
     return child_await(&check, &await);
+}
+
+static int run(const struct share_settings *s, const char *command,
+               struct child_await await)
+{
+    return run_words(s, (const char *[]){"/bin/sh", "-c", command, NULL},
+                     await);
 }
 
 int check_run(const struct share_settings *s, struct buf *output)
@@ -59,6 +65,14 @@ void check_report(const struct share_settings *s, int status,
              status == CHILD_TIMED_OUT ? "taken over a minute" : "failed",
              (int)strcspn(s->check, "\n"), s->check,
              strchr(s->check, '\n') != NULL ? " ..." : "");
+}
+
+static void keep_output(const struct share_settings *s,
+                        const struct buf *output)
+{
+    char dir[PATH_MAX];
+    (void)!file_write(share_run_dir(share_machine_root(), s->name, dir),
+                      SHARE_CHECK_OUTPUT, 0600, buf_bytes(output), NULL);
 }
 
 static bool counts(const struct share_settings *s, const struct records *r)
@@ -102,10 +116,8 @@ bool check_passes(const struct share_settings *s, void (*pause)(void *arg),
         s, s->check,
         (struct child_await){.output = &output, .pause = pause, .arg = arg});
     if (status != 0) {
-        char dir[PATH_MAX];
         check_report(s, status, &output);
-        (void)!file_write(share_run_dir(share_machine_root(), s->name, dir),
-                          SHARE_CHECK_OUTPUT, 0600, buf_bytes(&output), NULL);
+        keep_output(s, &output);
     }
     if (status != 0 && !does_count) {
         ctl_warn("that check from the table of services has never passed here, "
@@ -120,6 +132,28 @@ bool check_passes(const struct share_settings *s, void (*pause)(void *arg),
         ctl_warn("%s", why.text);
     }
     return status == 0 || !does_count;
+}
+
+bool check_compile(const struct share_settings *s, void (*pause)(void *arg),
+                   void *arg)
+{
+    enum { FIXED = 4 };
+    const char *words[FIXED + SHARE_ROOTS_MAX + 1] = {"/bin/sh", "-c",
+                                                      s->compile, "sh"};
+    scoped_buf output = {0}, text = {0};
+    for (size_t i = 0; i < s->roots_count; i++) {
+        words[FIXED + i] = s->roots[i].local;
+    }
+    const struct child_await await = {
+        .output = &output, .pause = pause, .arg = arg};
+    if (s->compile[0] == '\0' || run_words(s, words, await) == 0) {
+        return true;
+    }
+    quote_put(&text, buf_bytes(&output), QUOTE_LINES);
+    (void)fputs(buf_text(&text), stderr);
+    ctl_warn("cannot build the files %s of %s", s->compiled, s->roots[0].local);
+    keep_output(s, &output);
+    return false;
 }
 
 void check_prove(const struct share_settings *s)

@@ -23,6 +23,10 @@ void check_report(const struct share_settings *s, int status,
  * should return within a fraction of a second. */
 bool check_passes(const struct share_settings *s, void (*pause)(void *arg),
                   void *arg);
+/* Builds the files that the table of services names as compiled, also while the
+ * service is stopped. It reports a failure like that of a check. */
+bool check_compile(const struct share_settings *s, void (*pause)(void *arg),
+                   void *arg);
 /* Runs a check that does not count yet, so that it does for the next change. */
 void check_prove(const struct share_settings *s);
 

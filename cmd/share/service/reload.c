@@ -5,6 +5,7 @@
 
 #include "cmd/common/job.h"
 #include "cmd/ctl/message.h"
+#include "cmd/share/service/unit_files.h"
 #include "lib/base/text.h"
 
 #define BLAME_NS (10 * SECOND_NS)
@@ -36,6 +37,7 @@ bool reload_survey(const struct reload *r, struct facts *ret)
         return false;
     }
     daemons_record_sockets(&daemons, r->state);
+    unit_files_find(&daemons, r->ledger, &ret->unit_files);
     ret->service = SERVICE_MISSING;
     ret->restarts = reload_restarts(r);
     for (size_t i = 0; i < daemons.count; i++) {
@@ -86,6 +88,33 @@ static int run_systemctl(struct reload *r, const char *verb,
                                              .pause = pause_briefly,
                                              .arg = r}};
     return units->size > 0 ? systemctl_run(&call) : 0;
+}
+
+/* A daemon keeps running if its unit is rejected, so it must be asked for. */
+enum outcome reload_unit_files(struct reload *r)
+{
+    scoped_arena arena = {0};
+    struct units daemons;
+    const struct systemctl call = {
+        .words = SYSTEMCTL_WORDS("daemon-reload"),
+        .await = {.deadline_ns = job_now_ns() + TIMEOUT_NS,
+                  .pause = pause_briefly,
+                  .arg = r}};
+    if (systemctl_run(&call) != 0 ||
+        !daemons_read(&arena, r->settings->units, &daemons)) {
+        return OUTCOME_TIMED_OUT;
+    }
+    for (size_t i = 0; i < daemons.count; i++) {
+        const struct unit *unit = &daemons.all[i];
+        const bool runs_without_unit =
+            unit->load != LOAD_LOADED && !unit_is_inactive(unit);
+        if (unit->load == LOAD_BAD_SETTING || runs_without_unit) {
+            ctl_warn("systemd cannot load %s: see 'systemctl status %s'",
+                     unit->id, unit->id);
+            return OUTCOME_RELOAD_FAILED;
+        }
+    }
+    return OUTCOME_NONE;
 }
 
 /* systemd calls most daemons active before they listen. */

@@ -8,6 +8,7 @@
 struct reload {
     /* The caller sets these. */
     const struct share_settings *settings;
+    const struct ledger *ledger;
     struct buf *state;        /* the share's fields (state.h) */
     struct last_reload *last; /* is kept current */
     /* Waits until then at the latest. Returns true if has_changed() is worth
@@ -30,6 +31,9 @@ bool reload_restarts(const struct reload *r);
 /* Sets the facts about the service. Returns false if systemd does not respond.
  */
 bool reload_survey(const struct reload *r, struct facts *ret);
+/* Has systemd read the units again. Returns OUTCOME_NONE unless that fails, or
+ * leaves a daemon without a usable unit. */
+enum outcome reload_unit_files(struct reload *r);
 /* Has keelfs-reload@ reload the running daemons, starts those that are down,
  * and watches them (round.h). The published state must ask for a restart if the
  * request does. */

@@ -5,6 +5,7 @@
 #include <sys/stat.h>
 
 #include "cmd/share/local/roots.h"
+#include "cmd/share/rules/ledger.h"
 #include "lib/base/dir.h"
 #include "lib/base/file.h"
 #include "lib/base/path.h"
@@ -25,15 +26,6 @@ bool path_is_common(const char *path)
                    "dhcp|NetworkManager|dbus-1|udev|apt|alternatives|xdg|init|"
                    "X11|skel|+([!/]).d)?(/*)",
                    path);
-}
-
-bool path_is_within_any(const char *path, const struct buf *directories)
-{
-    bool is = false;
-    registry_each (directory, directories) {
-        is |= path_is_within(path, directory);
-    }
-    return is;
 }
 
 /* Only single files of these directories are shared. */

@@ -28,7 +28,6 @@ void path_search_fini(struct path_search *s);
 
 /* Whether many packages keep files in this directory, or in one above it. */
 bool path_is_common(const char *path);
-bool path_is_within_any(const char *path, const struct buf *directories);
 /* Adds the paths below /etc that the unit's settings and variables name. */
 void paths_of_unit(const struct unit *unit, struct buf *to);
 

@@ -3,6 +3,7 @@
 #include <fnmatch.h>
 
 #include "cmd/local/service_search.h"
+#include "cmd/share/rules/ledger.h"
 #include "cmd/share/survey/path_search.h"
 #include "lib/base/path.h"
 #include "lib/base/text.h"

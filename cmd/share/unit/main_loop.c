@@ -20,6 +20,7 @@
 #include "cmd/share/service/check.h"
 #include "cmd/share/state.h"
 #include "cmd/share/unit/bind_mount.h"
+#include "cmd/share/unit/neighbors_monitor.h"
 #include "cmd/share/unit/owners_monitor.h"
 #include "cmd/share/unit/warnings.h"
 #include "lib/base/file.h"
@@ -49,6 +50,7 @@ struct main_loop {
     uint64_t serial;    /* of the ledger when the mounts were last examined */
     struct buf mounts;  /* those findings */
     struct owners_monitor owners;
+    struct neighbors_monitor neighbors;
     int64_t departed_ns; /* when to look for departed machines, or 0 */
     struct buf dropped;  /* see departed.h */
 };
@@ -158,6 +160,9 @@ static void take_request(struct main_loop *loop)
     scoped_buf text = {0};
     if (take_message(r, SHARE_PACKAGED, &text)) {
         rules_note_packaging(&r->world.ledger, false);
+    }
+    if (take_message(r, SHARE_NEIGHBORS, &text)) {
+        loop->neighbors.is_current = false;
     }
     if (!take_message(r, SHARE_REQUEST, &text)) {
         return;
@@ -318,6 +323,7 @@ static enum round_result run_round(struct main_loop *loop)
     if (st == ST_OK && !loop->has_announced) {
         st = join_early(r, &why);
     }
+    st = st == ST_OK ? neighbors_monitor_look(&loop->neighbors, r, &why) : st;
     announce(loop);
     r->failure = st;
     if (st != ST_OK) {
@@ -330,6 +336,8 @@ static enum round_result run_round(struct main_loop *loop)
     r->minds_packages = false;
     if (result == ROUND_FAILED) {
         r->local.due_ns = 0;
+    } else {
+        neighbors_monitor_announce(&loop->neighbors, r);
     }
     const bool has_shared_files =
         result == ROUND_DECIDED && r->world.decision.state == SHARE_IDLE;
@@ -394,6 +402,7 @@ static void report(struct main_loop *loop, bool is_waiting)
     if (loop->has_decided) {
         warnings_of_decision(r, &findings);
     }
+    warnings_of_reads(r, &loop->neighbors.last.unshared, &findings);
     buf_append(&findings, buf_bytes(&loop->mounts));
     buf_append(&findings, buf_bytes(&loop->owners.findings));
     fields_set(&r->state, "change", is_waiting ? CHANGE_WAITING : "");
@@ -536,6 +545,7 @@ static void watch_local_files(struct runner *r)
     }
     local_scan_watch_name(&r->local, r->run_dir, SHARE_REQUEST);
     local_scan_watch_name(&r->local, r->run_dir, SHARE_PACKAGED);
+    local_scan_watch_name(&r->local, r->run_dir, SHARE_NEIGHBORS);
     local_scan_watch_name(&r->local, "/etc", "passwd");
     local_scan_watch_name(&r->local, "/etc", "group");
     r->local.tracks_writers = r->settings.keeps_own_writes;
@@ -570,6 +580,9 @@ void main_loop_run(struct runner *r)
     if (has_joined || systemctl_system_is_changing()) {
         announce(&loop);
     }
+    /* An earlier release has shared the compiled files, and may have left
+     * outdated ones. A failure returns with the next change. */
+    (void)check_compile(&r->settings, NULL, NULL);
     check_prove(&r->settings);
     for (;;) {
         if (awaits_packages(&loop)) {

@@ -496,7 +496,8 @@ static bool check(struct share_world *w)
 {
     struct runner *r = runner_of(w);
     announce_trial(r, r->settings.restarts);
-    return check_passes(&r->settings, pause_briefly, r);
+    return check_compile(&r->settings, pause_briefly, r) &&
+           check_passes(&r->settings, pause_briefly, r);
 }
 
 static bool has_changed(void *runner)
@@ -538,6 +539,13 @@ static enum outcome load(struct share_world *w, struct load_request request)
     struct runner *r = runner_of(w);
     if (r->has_old_files) {
         return OUTCOME_NONE;
+    }
+    /* Nothing tells reliably which version of a unit systemd has read. */
+    const enum outcome units = w->facts.unit_files.size > 0
+                                   ? reload_unit_files(&r->reload)
+                                   : OUTCOME_NONE;
+    if (outcome_is_bad(units)) {
+        return units;
     }
     request.restarts |= reload_restarts(&r->reload);
     request.grace_ns = r->settings.has_trial ? request.grace_ns : 0;
@@ -590,6 +598,7 @@ void runner_init(struct runner *r, const struct share_settings *settings)
     r->source.side.stores_names = strcmp(settings->owners, "numbers") != 0;
     r->source.side.machine = f->machine;
     r->reload = (struct reload){.settings = &r->settings,
+                                .ledger = &r->world.ledger,
                                 .state = &r->state,
                                 .last = &r->local.reload,
                                 .pause = pause_until,
@@ -639,6 +648,7 @@ void runner_fini(struct runner *r)
     ledger_fini(&r->world.ledger);
     arena_fini(&r->reload.arena);
     buf_fini(&r->reload.watched);
+    buf_fini(&r->world.facts.unit_files);
     buf_fini(&r->state);
     buf_fini(&r->details);
     arena_fini(&r->arena);

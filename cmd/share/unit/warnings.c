@@ -585,6 +585,24 @@ void warnings_of_stall(const struct runner *r, const char *cause,
     arena_fini(&p.arena);
 }
 
+void warnings_of_reads(const struct runner *r, const struct buf *unshared,
+                       struct buf *to)
+{
+    struct phrases p;
+    begin(&p, r, to);
+    registry_each (path, unshared) {
+        add(&p, SHARE_NOT_CARRIED,
+            say(&p,
+                "the service %s reads %s, which this machine does not share",
+                p.name, path),
+            say(&p,
+                "share it again as the other machines do, or run '%s --stop "
+                "--directory %s'",
+                p.command, word(&p, path)));
+    }
+    arena_fini(&p.arena);
+}
+
 /* --- containers --- */
 
 /* A replaced file was last in a stage, and the table shows that name. */

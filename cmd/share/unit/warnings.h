@@ -13,5 +13,8 @@ void warnings_of_stall(const struct runner *r, const char *cause,
 /* Appends one if a container has mounted a single file that has been replaced
  * since. It reads the mount tables of all processes. */
 void warnings_of_mounts(const struct runner *r, struct buf *to);
+/* `unshared` has the paths that the service reads, and that no share has. */
+void warnings_of_reads(const struct runner *r, const struct buf *unshared,
+                       struct buf *to);
 
 #endif
