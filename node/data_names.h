@@ -4,6 +4,8 @@
 
 /* Begins the name of a subdirectory in which `keelfs leave` keeps old files. */
 #define DATA_DIR_LEFT "left-"
+/* The marker file of cmd/server/private_port.h. */
+#define DATA_DIR_PRIVATE_PORT "private-port"
 
 /* Whether a member may have created this entry. Defined in data_dir.c. */
 bool data_dir_holds_state(const char *name);

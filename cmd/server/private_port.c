@@ -1,8 +1,7 @@
 #include "cmd/server/private_port.h"
 
 #include "lib/base/file.h"
-
-#define MARKER "private-port"
+#include "node/data_names.h"
 
 static bool uses_default_port(const struct server_options *o)
 {
@@ -19,11 +18,12 @@ bool private_port_is_due(const struct server_options *o)
 enum status private_port_mark(const struct server_options *o,
                               struct fault *reterr)
 {
-    return file_write(o->data_dir, MARKER, 0600, bytes_of(""), reterr);
+    return file_write(o->data_dir, DATA_DIR_PRIVATE_PORT, 0600, bytes_of(""),
+                      reterr);
 }
 
 bool private_port_applies(const struct server_options *o)
 {
     return o->mounts_count > 0 && uses_default_port(o) &&
-           file_exists(o->data_dir, MARKER);
+           file_exists(o->data_dir, DATA_DIR_PRIVATE_PORT);
 }
