@@ -22,6 +22,7 @@ static const struct failure {
                 {"share_local_change", "has a package's own change", NULL},
                 {"share_not_carried", "has a path that is not carried", NULL},
                 {"share_stalled", "cannot exchange changes", NULL},
+                {"share_paused", "has been paused for over an hour", NULL},
                 {"share_stale_mount", "has a container with an old file", NULL},
                 {"busy_file", "has a file that keeps changing", NULL},
                 {"render_skips_keys", "skips keys", NULL},

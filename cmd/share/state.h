@@ -17,12 +17,14 @@
 /* Every user may read this file. Its fields (lib/pki/fields.h) are:
  *   units, owners  from the settings
  *   restart   "yes" if keelfs-reload@ must restart the daemons
- *   change    "waiting" while a change awaits its trial, here or elsewhere
+ *   change    "waiting" while a change awaits its trial, here or elsewhere;
+ *             "paused" during a pause
  *   problems  the codes of the findings, separated by spaces
  *   reload    "ends" once a daemon has turned out to survive no reload
  *   UNIT, by-hand/UNIT, socket/UNIT  for a daemon that is down (daemons.h) */
 #define SHARE_STATE    "state"
 #define CHANGE_WAITING "waiting"
+#define CHANGE_PAUSED  "paused"
 
 /* Only root may read this file, because it tells about the share's contents:
  *   findings  lines as those of owners_check(), which they include; each
@@ -55,6 +57,7 @@
 #define SHARE_LOCAL_CHANGE "share_local_change"
 #define SHARE_NOT_CARRIED  "share_not_carried"
 #define SHARE_STALLED      "share_stalled"
+#define SHARE_PAUSED       "share_paused"
 #define SHARE_STALE_MOUNT  "share_stale_mount"
 #define SHARE_BUSY_FILE    "busy_file"
 

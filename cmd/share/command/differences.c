@@ -1,13 +1,16 @@
 #include "cmd/share/command/differences.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <unistd.h>
 
 #include "cmd/ctl/message.h"
 #include "cmd/ctl/unified_diff.h"
 #include "cmd/local/daemon_units.h"
+#include "cmd/share/command/own_address.h"
 #include "cmd/share/local/reserved.h"
 #include "cmd/share/owners/owners_walk.h"
+#include "cmd/share/rules/own_writes.h"
 #include "cmd/share/rules/path_rules.h"
 #include "lib/base/quote.h"
 #include "lib/base/text.h"
@@ -30,16 +33,50 @@ static const char *difference(const struct entry *local,
     return local->mode != shared->mode ? "another mode" : NULL;
 }
 
-size_t differences_list(struct ledger *l, size_t root, const struct facts *f)
+/* Returns NULL unless a join of these roots replaces the path. */
+static const char *join_difference(struct runner *r, struct share_path *p,
+                                   uint32_t roots)
+{
+    const bool joins = (roots >> key_root(p->key) & 1) != 0 &&
+                       p->state != PATH_OWN &&
+                       !rules_join_keeps(&r->world.ledger, p, &r->world.facts);
+    return joins ? difference(&p->local, &p->shared) : NULL;
+}
+
+/* The shared version, with the lines that a joining machine keeps. */
+static struct entry joined_version(const struct runner *r,
+                                   const struct share_path *p)
+{
+    struct share_path joined = *p;
+    own_writes_join(&joined, &r->world.facts);
+    return entry_equal(&joined.local, &p->local) ? p->shared
+                                                 : joined.own.planned.on_disk;
+}
+
+/* A file that only the cluster has replaces nothing, so the list suffices. */
+static void print_replaced(struct runner *r, uint32_t roots)
 {
     size_t count = 0;
+    ledger_each(p, &r->world.ledger)
+    {
+        if (join_difference(r, p, roots) != NULL &&
+            entry_has_contents(&p->local) && ++count <= LISTED_MAX) {
+            const struct entry joined = joined_version(r, p);
+            differences_print(r, p->key, &p->local, &joined, true);
+        }
+    }
+}
+
+size_t differences_list(struct runner *r, size_t root)
+{
+    struct ledger *l = &r->world.ledger;
+    const uint32_t bit = UINT32_C(1) << root;
+    size_t count = 0;
     paths_observe(l);
+    print_replaced(r, bit);
     ledger_each(p, l)
     {
-        const char *how = key_root(p->key) == root && p->state != PATH_OWN &&
-                                  !rules_join_keeps(l, p, f)
-                              ? difference(&p->local, &p->shared)
-                              : NULL;
+        const char *how = join_difference(r, p, bit);
         if (how != NULL && count == 0) {
             (void)printf("These local files differ from %s:\n",
                          l->roots[root].source);
@@ -171,4 +208,51 @@ void differences_print(struct runner *r, const char *key,
                show(r, key, to, is_to_shared, &now));
     shown_fini(&old);
     shown_fini(&now);
+}
+
+static bool name_address(const struct interface_address *a, struct shown *old,
+                         struct shown *now)
+{
+    scoped_buf path = {0}, text = {0};
+    struct address_line line;
+    if (!own_address_is_lost(&a->subnet, buf_text(&old->contents),
+                             buf_text(&now->contents), &line)) {
+        return false;
+    }
+    quote_put(&path, buf_bytes(&old->name), QUOTE_LINE);
+    if (!old->file.is_secret) {
+        buf_puts(&text, ": ");
+        quote_put(&text, line.text, QUOTE_LINE);
+    }
+    (void)fflush(stdout);
+    ctl_warn("joining would remove this machine's address %s from line %zu of "
+             "%s%s",
+             a->text, line.number, buf_text(&path), buf_text(&text));
+    return true;
+}
+
+bool differences_name_addresses(struct runner *r, uint32_t roots)
+{
+    struct interface_address *all;
+    const size_t count = interfaces_list(&all);
+    bool has_one = false;
+    ledger_each(p, &r->world.ledger)
+    {
+        if (p->local.kind != ENTRY_FILE ||
+            join_difference(r, p, roots) == NULL) {
+            continue;
+        }
+        struct shown old = {0}, now = {0};
+        const struct entry joined = joined_version(r, p);
+        (void)show(r, p->key, &p->local, false, &old);
+        (void)show(r, p->key, &joined, true, &now);
+        for (size_t i = 0; i < count && !old.file.is_binary; i++) {
+            has_one |= own_address_counts(all, count, i) &&
+                       name_address(&all[i], &old, &now);
+        }
+        shown_fini(&old);
+        shown_fini(&now);
+    }
+    free(all);
+    return has_one;
 }

@@ -4,9 +4,13 @@
 
 #include "cmd/share/unit/runner.h"
 
-/* Lists the paths that a join of this root would replace, and returns their
- * number. Owners have their own check. */
-size_t differences_list(struct ledger *l, size_t root, const struct facts *f);
+/* Shows how a join of this root would change the local files, lists the paths,
+ * and returns their number. Owners have their own check. */
+size_t differences_list(struct runner *r, size_t root);
+/* Warns of each file in which a join would remove this machine's own address
+ * from a line. `roots` has a bit for each root that joins. Returns whether
+ * there is such a file. */
+bool differences_name_addresses(struct runner *r, uint32_t roots);
 /* Prints what replacing one version of a path by another changes. */
 void differences_print(struct runner *r, const char *key,
                        const struct entry *from, const struct entry *to,

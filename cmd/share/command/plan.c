@@ -9,6 +9,7 @@
 #include "cmd/share/cluster/seeding.h"
 #include "cmd/share/command/differences.h"
 #include "cmd/share/command/existing.h"
+#include "cmd/share/local/pause_file.h"
 #include "cmd/share/local/roots.h"
 #include "cmd/share/unit/owners_monitor.h"
 #include "lib/base/path.h"
@@ -305,13 +306,32 @@ static void check_owners(struct share_plan *p, const struct args *a,
 
 /* --- the plan --- */
 
+/* A daemon may run on with another machine's address, so no trial notices. */
+static void guard_own_address(struct share_plan *p, const struct args *a)
+{
+    static const char recipe[] =
+        "move what belongs to this machine into a file that the shared one "
+        "includes, and add --ignore with that file's name (see \"A machine's "
+        "own files\" in SERVICES.md)";
+    if (!differences_name_addresses(&p->runner, p->joins)) {
+        return;
+    }
+    if (args_bool(a, "yes")) {
+        ctl_fail(
+            CTL_ERROR,
+            "--yes does not give up this machine's address: %s. To give it "
+            "up, remove the line first, or omit --yes",
+            recipe);
+    }
+    ctl_note("To keep the address, %s.", recipe);
+}
+
 static void ask_about_differences(struct share_plan *p, const struct args *a)
 {
-    struct ledger *l = &p->runner.world.ledger;
+    const struct ledger *l = &p->runner.world.ledger;
     for (size_t i = 0; i < l->roots_count; i++) {
-        p->differences += (p->joins >> i & 1) != 0
-                              ? differences_list(l, i, &p->runner.world.facts)
-                              : 0;
+        p->differences +=
+            (p->joins >> i & 1) != 0 ? differences_list(&p->runner, i) : 0;
     }
     if (p->differences > 0) {
         (void)printf("They are saved before they are replaced. To keep one as "
@@ -320,6 +340,7 @@ static void ask_about_differences(struct share_plan *p, const struct args *a)
             (void)printf("This machine keeps its lines that begin with: %s\n",
                          p->settings.own_lines);
         }
+        guard_own_address(p, a);
         ask(a,
             p->settings.has_service
                 ? "Take the shared files, and restart the service if it runs?"
@@ -336,6 +357,11 @@ void share_plan_make(struct share_plan *p, const struct args *a,
     describe(p);
     read_sides(p);
     sort_roots(p);
+    if ((p->seeds | p->joins) != 0 && pause_file_exists(&p->runner.records)) {
+        ctl_fail(CTL_ERROR,
+                 "%s is paused: first end that with --publish or --reset",
+                 name);
+    }
     if (p->existed && ((p->seeds | p->joins) & 1) != 0 &&
         !fields_has(&p->variables, "SOURCE", "")) {
         ctl_note("Note: the other machines keep the old source until you give "

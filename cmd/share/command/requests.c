@@ -10,8 +10,10 @@
 #include "cmd/ctl/message.h"
 #include "cmd/local/local_machine.h"
 #include "cmd/share/command/differences.h"
+#include "cmd/share/local/pause_file.h"
 #include "cmd/share/owners/owners.h"
 #include "cmd/share/state.h"
+#include "cmd/share/unit/bind_mount.h"
 #include "lib/base/file.h"
 #include "lib/base/quote.h"
 #include "lib/base/text.h"
@@ -127,7 +129,41 @@ void requests_let_finish(const struct share_settings *s)
     }
 }
 
-/* --- --reset and --publish --- */
+/* --- --pause --- */
+
+static bool is_started(const struct share_settings *s)
+{
+    char dir[PATH_MAX];
+    return file_exists(share_run_dir(share_machine_root(), s->name, dir),
+                       SHARE_STATE);
+}
+
+/* A trial that is in progress would publish an edit that follows at once. */
+void requests_pause(const struct share_settings *s)
+{
+    scoped_buf details = {0}, word = {0};
+    struct records records;
+    struct fault why;
+    records_init(&records, s->name);
+    if (!records_exist(&records) || bind_mount_has_left_old_files(s)) {
+        ctl_fail(CTL_ERROR,
+                 "cannot pause %s, because this machine does not have the "
+                 "shared files yet: see 'keelfs status'",
+                 s->name);
+    }
+    ctl_check(pause_file_create(&records, &why), &why);
+    if (is_started(s) &&
+        send_and_wait(s, REQUEST_NONE, TIMEOUT_NS, &details, &why) != ST_OK) {
+        ctl_fail(CTL_ERROR, "the share has not confirmed the pause: %s",
+                 why.text);
+    }
+    quote_shell_word(&word, s->name);
+    (void)printf("%s is paused on this machine. Edit its files, and then run "
+                 "'keelfs share %s' with --diff, --publish or --reset.\n",
+                 s->name, buf_text(&word));
+}
+
+/* --- --diff, --reset and --publish --- */
 
 /* A missing source returns with the local versions. The other machines probably
  * have the bases, which are in `tried`. */
@@ -181,9 +217,55 @@ static bool preview(struct runner *r, enum share_request request)
             differences_print(r, p->key, is_reset ? &p->local : &p->shared,
                               is_reset ? &p->shared : &p->local, is_reset);
         }
+        if (d.state != SHARE_LOST && p->state == PATH_MERGED) {
+            differences_print(r, p->key, &p->shared, &p->merged, false);
+        }
         replaces |= is_shown && (is_reset || !entry_equal(&p->base, &p->tried));
     }
     return replaces || (d.state == SHARE_LOST && request == REQUEST_PUBLISH);
+}
+
+/* Returns why --publish would not give the cluster a path's local version, or
+ * NULL. */
+static const char *why_left_out(const struct share_path *p)
+{
+    switch (p->state) {
+    case PATH_INCOMING:
+        return "has changed in the cluster, and this machine has yet to get it";
+    case PATH_BUSY:
+        return "is still being written, so it is left out";
+    case PATH_STUCK:
+        return "cannot be shared, so it is left out";
+    default:
+        return NULL;
+    }
+}
+
+void requests_show_diff(const struct share_settings *s)
+{
+    static struct runner runner;
+    runner_init(&runner, s);
+    const bool overrules = preview(&runner, REQUEST_PUBLISH);
+    const struct decision *d = &runner.world.decision;
+    (void)fflush(stdout);
+    ledger_each(p, &runner.world.ledger)
+    {
+        scoped_buf path = {0}, shown = {0};
+        if (d->state != SHARE_LOST && why_left_out(p) != NULL) {
+            ledger_put_path(&runner.world.ledger, p->key, false, &path);
+            quote_put(&shown, buf_bytes(&path), QUOTE_LINE);
+            ctl_note("Note: %s %s.", buf_text(&shown), why_left_out(p));
+        }
+    }
+    if (d->state == SHARE_LOST) {
+        ctl_warn("the share has lost track of its files: see 'keelfs status'");
+    } else if (overrules) {
+        ctl_warn("--publish would overrule changes in the cluster, and so asks "
+                 "first");
+    } else if (!d->has_edits) {
+        ctl_note("This machine has no edits of %s to publish.", s->name);
+    }
+    runner_fini(&runner);
 }
 
 /* Prints which paths the share does not carry. Returns whether there are any.
@@ -210,8 +292,7 @@ void requests_resolve(const struct share_settings *s,
     static struct runner runner;
     char dir[PATH_MAX];
     struct fault why;
-    if (!file_exists(share_run_dir(share_machine_root(), s->name, dir),
-                     SHARE_STATE)) {
+    if (!is_started(s)) {
         ctl_fail(CTL_ERROR, "%s does not run: first run 'systemctl start %s'",
                  s->share, s->share);
     }
@@ -227,7 +308,9 @@ void requests_resolve(const struct share_settings *s,
         request == REQUEST_RESET ? runner.world.decision.lacks_shared_version
                                  : runner.world.decision.counts[PATH_STUCK] > 0;
     runner_fini(&runner);
-    machine_delete(dir, SHARE_CHECK_OUTPUT); /* it is about earlier files */
+    /* That output is about earlier files. */
+    machine_delete(share_run_dir(share_machine_root(), s->name, dir),
+                   SHARE_CHECK_OUTPUT);
     if (requests_send(s, request, &why) != ST_OK) {
         ctl_fail(CTL_ERROR, "%s", why.text);
     }

@@ -18,5 +18,10 @@ void requests_let_finish(const struct share_settings *s);
  * asks unless `is_confirmed`, and sends it. Failures end the process. */
 void requests_resolve(const struct share_settings *s,
                       enum share_request request, bool is_confirmed);
+/* `keelfs share --pause`: returns once the share no longer publishes or
+ * installs anything. Failures end the process. */
+void requests_pause(const struct share_settings *s);
+/* `keelfs share --diff`: shows what --publish would change in the cluster. */
+void requests_show_diff(const struct share_settings *s);
 
 #endif

@@ -50,6 +50,11 @@ const struct ctl_flag ctl_share_flags[] = {
     {"own-writes", 0, CTL_TEXT, "",
      "<WHERE> Keep what the daemon itself writes 'local', or make it 'shared'; "
      "by default, the table of services decides"},
+    {"pause", 0, CTL_BOOL, "false",
+     "Neither publish nor receive changes on this machine until --publish or "
+     "--reset, so that several edits are tried as one"},
+    {"diff", 0, CTL_BOOL, "false",
+     "Show what --publish would change in the cluster"},
     {"reset", 0, CTL_BOOL, "false",
      "Replace this machine's differing files by the shared ones, and save "
      "them"},
@@ -482,9 +487,31 @@ static void resolve(const struct args *a, const char *name, const char *flag)
                  a->words[0], a->words[0]);
     }
     ctl_warn_ignored(a, flag, "directory," SETTINGS_FLAGS);
-    requests_resolve(&s,
-                     args_bool(a, "reset") ? REQUEST_RESET : REQUEST_PUBLISH,
-                     args_bool(a, "yes"));
+    if (args_bool(a, "pause")) {
+        requests_pause(&s);
+    } else if (args_bool(a, "diff")) {
+        requests_show_diff(&s);
+    } else {
+        requests_resolve(
+            &s, args_bool(a, "reset") ? REQUEST_RESET : REQUEST_PUBLISH,
+            args_bool(a, "yes"));
+    }
+}
+
+/* Returns the flag that says what to do with an existing share, or NULL. */
+static const char *find_action(const struct args *a)
+{
+    static const char *const flags[] = {"pause", "diff", "reset", "publish",
+                                        "stop"};
+    const char *found = NULL;
+    for (size_t i = 0; i < count_of(flags); i++) {
+        if (args_bool(a, flags[i]) && found != NULL) {
+            ctl_fail(CTL_BAD_ARGS, "give only one of --pause, --diff, --reset, "
+                                   "--publish and --stop");
+        }
+        found = args_bool(a, flags[i]) ? flags[i] : found;
+    }
+    return found;
 }
 
 static void parse_name(const struct args *a, struct buf *ret)
@@ -537,18 +564,13 @@ int ctl_share(const struct args *a)
     if (geteuid() != 0) {
         ctl_fail(CTL_ERROR, "only root can share a service: use sudo");
     }
-    if (args_bool(a, "stop") + args_bool(a, "reset") + args_bool(a, "publish") >
-        1) {
-        ctl_fail(CTL_BAD_ARGS,
-                 "give only one of --reset, --publish and --stop");
-    }
+    const char *action = find_action(a);
     (void)signal(SIGIO, SIG_IGN); /* see side.c */
     if (args_bool(a, "stop")) {
         ctl_warn_ignored(a, "stop", SETTINGS_FLAGS);
         stop(a, buf_text(&name));
-    } else if (args_bool(a, "reset") || args_bool(a, "publish")) {
-        resolve(a, buf_text(&name),
-                args_bool(a, "reset") ? "reset" : "publish");
+    } else if (action != NULL) {
+        resolve(a, buf_text(&name), action);
     } else {
         share(a, buf_text(&name));
     }

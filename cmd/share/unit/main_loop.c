@@ -17,6 +17,7 @@
 #include "cmd/share/cluster/seeding.h"
 #include "cmd/share/local/authors.h"
 #include "cmd/share/local/packages.h"
+#include "cmd/share/local/pause_file.h"
 #include "cmd/share/service/check.h"
 #include "cmd/share/state.h"
 #include "cmd/share/unit/bind_mount.h"
@@ -35,13 +36,16 @@
 /* While other machines hold something back, the share asks so often whether
  * they still exist. */
 #define DEPARTED_NS (60 * SECOND_NS)
-#define REWRITE_NS  (3 * SECOND_NS) /* for a machine to restore its record */
+#define REWRITE_NS  (3 * SECOND_NS)  /* for a machine to restore its record */
+#define PAUSE_NS    (10 * SECOND_NS) /* between looks at the age of a pause */
 
 struct main_loop {
     struct runner *runner;
     bool is_open, has_decided, has_announced;
+    bool is_paused;        /* and no command is ending the pause */
     bool is_returning;     /* after `keelfs leave` */
     struct buf request_id; /* of the request that is being served, or empty */
+    bool is_resetting;     /* that request is --reset */
     bool is_command;       /* that request is --reset or --publish */
     int64_t failing_ns;    /* since when rounds have been failing, or 0 */
     int64_t packaging_ns;
@@ -158,9 +162,6 @@ static void take_request(struct main_loop *loop)
     static const char *const words[] = REQUEST_WORDS;
     struct runner *r = loop->runner;
     scoped_buf text = {0};
-    if (take_message(r, SHARE_PACKAGED, &text)) {
-        rules_note_packaging(&r->world.ledger, false);
-    }
     if (take_message(r, SHARE_NEIGHBORS, &text)) {
         loop->neighbors.is_current = false;
     }
@@ -174,6 +175,7 @@ static void take_request(struct main_loop *loop)
         }
     }
     loop->is_command = r->world.memory.request != REQUEST_NONE;
+    loop->is_resetting = r->world.memory.request == REQUEST_RESET;
     buf_clear(&loop->request_id);
     buf_puts(&loop->request_id, id + (*id != '\0'));
     r->refused_ns = 0;
@@ -192,7 +194,66 @@ static void end_request(struct main_loop *loop, bool differs)
         fields_set(&r->details, "differs", differs ? "yes" : "");
     }
     buf_clear(&loop->request_id);
+    loop->is_resetting = false;
     r->world.memory.request = REQUEST_NONE;
+}
+
+/* --- a pause --- */
+
+/* --publish ends a pause before its round, so that a crash cannot leave the
+ * other machines waiting for the rest of a large edit. --reset ends it after
+ * its round, or a crash could publish the edits that it should drop. */
+static enum status begin_command(struct runner *r, struct fault *reterr)
+{
+    const enum share_request request = r->world.memory.request;
+    if (request == REQUEST_NONE || !pause_file_exists(&r->records)) {
+        return ST_OK;
+    }
+    if (request == REQUEST_PUBLISH) {
+        return pause_file_remove(&r->records, reterr);
+    }
+    const enum status st = runner_read(r, reterr);
+    return st == ST_OK && r->world.facts.mark[0] != '\0'
+               ? fault_set(reterr, ST_INVALID,
+                           "the cluster has only a part of an edit of %s",
+                           r->world.facts.mark)
+               : st;
+}
+
+/* Whether the stored ledger no longer has the edits of the pause. */
+static bool has_reset_pause(const struct main_loop *loop)
+{
+    const struct share_world *w = &loop->runner->world;
+    return loop->is_resetting && w->memory.request == REQUEST_NONE &&
+           w->decision.state != SHARE_LOST &&
+           w->decision.state != SHARE_UNINSTALLED;
+}
+
+/* As in an outage, the share still syncs the edited files, and notes who has
+ * written them. */
+static void follow_local_files(struct main_loop *loop)
+{
+    struct runner *r = loop->runner;
+    struct share_world *w = &r->world;
+    struct memory *m = &w->memory;
+    r->minds_packages = true;
+    const bool has_scanned =
+        loop->is_open &&
+        packages_take_notes(&r->records, &w->ledger, NULL) == ST_OK &&
+        w->take_back(w) && w->read_local(w) && w->sync_local(w);
+    r->minds_packages = false;
+    if (has_scanned) {
+        rules_note_scan(&w->ledger, m);
+        (void)w->save(w); /* the next scan tries again */
+    } else {
+        r->local.due_ns = 0;
+    }
+    /* What was pending before the pause begins anew after it. */
+    m->forced = REQUEST_NONE;
+    m->verdict.at_ns = m->turn.at_ns = m->version_ns = m->mark_ns = 0;
+    m->editing_ns = m->queued_ns = m->writing_ns = 0;
+    loop->failing_ns = 0;
+    loop->has_decided = false;
 }
 
 /* --- a round --- */
@@ -311,7 +372,11 @@ static enum round_result run_round(struct main_loop *loop)
     struct runner *r = loop->runner;
     struct fault why;
     enum status st = loop->is_open ? ST_OK : open_share(loop, &why);
-    take_request(loop);
+    scoped_buf text = {0};
+    if (take_message(r, SHARE_PACKAGED, &text)) {
+        rules_note_packaging(&r->world.ledger, false);
+    }
+    st = st == ST_OK ? begin_command(r, &why) : st;
     if (st == ST_OK) {
         st = packages_take_notes(&r->records, &r->world.ledger, &why);
     }
@@ -338,6 +403,11 @@ static enum round_result run_round(struct main_loop *loop)
         r->local.due_ns = 0;
     } else {
         neighbors_monitor_announce(&loop->neighbors, r);
+    }
+    if (result != ROUND_FAILED && r->failure == ST_OK &&
+        has_reset_pause(loop)) {
+        loop->is_resetting = false;
+        r->failure = pause_file_remove(&r->records, &r->why);
     }
     const bool has_shared_files =
         result == ROUND_DECIDED && r->world.decision.state == SHARE_IDLE;
@@ -405,7 +475,13 @@ static void report(struct main_loop *loop, bool is_waiting)
     warnings_of_reads(r, &loop->neighbors.last.unshared, &findings);
     buf_append(&findings, buf_bytes(&loop->mounts));
     buf_append(&findings, buf_bytes(&loop->owners.findings));
-    fields_set(&r->state, "change", is_waiting ? CHANGE_WAITING : "");
+    if (loop->is_paused && pause_file_is_old(&r->records)) {
+        warnings_of_pause(r, &findings);
+    }
+    fields_set(&r->state, "change",
+               loop->is_paused ? CHANGE_PAUSED
+               : is_waiting    ? CHANGE_WAITING
+                               : "");
     publish_findings(r, &findings);
 }
 
@@ -567,6 +643,21 @@ static bool awaits_packages(const struct main_loop *loop)
             packages_interfere(&r->records, r->settings.name));
 }
 
+/* Takes the place of a round, and of the wait after it. */
+static void sit_out_pause(struct main_loop *loop)
+{
+    struct runner *r = loop->runner;
+    struct fault why;
+    announce(loop);
+    if (!loop->is_open) {
+        (void)!open_share(loop, &why); /* the pause needs no cluster */
+    }
+    follow_local_files(loop);
+    end_request(loop, false);
+    report(loop, false);
+    (void)runner_wait(r, job_now_ns() + PAUSE_NS, false);
+}
+
 void main_loop_run(struct runner *r)
 {
     struct main_loop loop = {
@@ -594,6 +685,13 @@ void main_loop_run(struct runner *r)
             continue;
         }
         loop.packaging_ns = 0;
-        await_event(&loop, conclude_round(&loop, run_round(&loop)));
+        take_request(&loop);
+        loop.is_paused = r->world.memory.request == REQUEST_NONE &&
+                         !loop.is_resetting && pause_file_exists(&r->records);
+        if (loop.is_paused) {
+            sit_out_pause(&loop);
+        } else {
+            await_event(&loop, conclude_round(&loop, run_round(&loop)));
+        }
     }
 }

@@ -603,6 +603,22 @@ void warnings_of_reads(const struct runner *r, const struct buf *unshared,
     arena_fini(&p.arena);
 }
 
+void warnings_of_pause(const struct runner *r, struct buf *to)
+{
+    struct phrases p;
+    begin(&p, r, to);
+    add(&p, SHARE_PAUSED,
+        say(&p,
+            "the share %s has been paused for over an hour on this machine, "
+            "which misses the other machines' changes meanwhile",
+            p.name),
+        say(&p,
+            "to see the edits: %s --diff; to try and share them: %s --publish; "
+            "to drop them: %s --reset",
+            p.command, p.command, p.command));
+    arena_fini(&p.arena);
+}
+
 /* --- containers --- */
 
 /* A replaced file was last in a stage, and the table shows that name. */

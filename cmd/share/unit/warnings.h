@@ -10,6 +10,8 @@ void warnings_of_decision(struct runner *r, struct buf *to);
 /* Appends that the share cannot work for this reason. */
 void warnings_of_stall(const struct runner *r, const char *cause,
                        const char *remedy, struct buf *to);
+/* Appends that the share has been paused for long. */
+void warnings_of_pause(const struct runner *r, struct buf *to);
 /* Appends one if a container has mounted a single file that has been replaced
  * since. It reads the mount tables of all processes. */
 void warnings_of_mounts(const struct runner *r, struct buf *to);

@@ -54,6 +54,8 @@ PUBLISHED = {
     "rejected": ({"problems": "share_held_back"}, {"findings": "share_held_back\trejected has failed on n7\tcorrect it\n"}),
     "private": ({"problems": "share_conflict"}, {}),  # only root can read the details
     "pending": ({"change": "waiting"}, {}),
+    "editing": ({"change": "paused"}, {}),
+    "overdue": ({"change": "paused", "problems": "share_paused"}, {}),
     "busy": ({"problems": "busy_file"}, {"findings": "busy_file\tthe leases of busy keep changing\tignore them\n"}),
     "quitter": ({"quitter.service": 10}, {}),
     "paused": ({"paused.service": 5}, {}),
@@ -112,6 +114,8 @@ TABLE = [
     ("share@rejected", SHARING, {}, "failing", "share_held_back"),
     ("share@private", SHARING, {}, "running", "share_conflict"),
     ("share@pending", SHARING, {}, "running", None),
+    ("share@editing", SHARING, {}, "stopped", None),
+    ("share@overdue", SHARING, {}, "failing", "share_paused"),
     ("share@busy", SHARING, {}, "running", "busy_file"),
     ("share@quitter", SHARING, ENDED, "failing", "shared_service_failed"),
     ("share@paused", SHARING, ENDED, "idle", None),
