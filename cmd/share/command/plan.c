@@ -311,7 +311,8 @@ static void guard_own_address(struct share_plan *p, const struct args *a)
 {
     static const char recipe[] =
         "move what belongs to this machine into a file that the shared one "
-        "includes, and add --ignore with that file's name (see \"A machine's "
+        "includes, and leave that file out with --ignore, or keep it outside "
+        "the shared paths (see \"A machine's "
         "own files\" in SERVICES.md)";
     if (!differences_name_addresses(&p->runner, p->joins)) {
         return;

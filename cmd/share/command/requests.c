@@ -131,6 +131,12 @@ void requests_let_finish(const struct share_settings *s)
 
 /* --- --pause --- */
 
+/* As the user types it. */
+static const char *name_of(const struct share_settings *s)
+{
+    return s->has_service ? s->name : s->roots[0].local;
+}
+
 static bool is_started(const struct share_settings *s)
 {
     char dir[PATH_MAX];
@@ -149,7 +155,7 @@ void requests_pause(const struct share_settings *s)
         ctl_fail(CTL_ERROR,
                  "cannot pause %s, because this machine does not have the "
                  "shared files yet: see 'keelfs status'",
-                 s->name);
+                 name_of(s));
     }
     ctl_check(pause_file_create(&records, &why), &why);
     if (is_started(s) &&
@@ -157,10 +163,10 @@ void requests_pause(const struct share_settings *s)
         ctl_fail(CTL_ERROR, "the share has not confirmed the pause: %s",
                  why.text);
     }
-    quote_shell_word(&word, s->name);
+    quote_shell_word(&word, name_of(s));
     (void)printf("%s is paused on this machine. Edit its files, and then run "
                  "'keelfs share %s' with --diff, --publish or --reset.\n",
-                 s->name, buf_text(&word));
+                 name_of(s), buf_text(&word));
 }
 
 /* --- --diff, --reset and --publish --- */
@@ -263,7 +269,7 @@ void requests_show_diff(const struct share_settings *s)
         ctl_warn("--publish would overrule changes in the cluster, and so asks "
                  "first");
     } else if (!d->has_edits) {
-        ctl_note("This machine has no edits of %s to publish.", s->name);
+        ctl_note("This machine has no edits of %s to publish.", name_of(s));
     }
     runner_fini(&runner);
 }

@@ -15,6 +15,7 @@ CONF, OWN = "/etc/keepalived/keepalived.conf", "/etc/keepalived-own.conf"
 RECIPE = pathlib.Path(ROOT, "docs/guides/RECIPES.md").read_text()
 SHARED = textwrap.dedent(re.search(r"^    vrrp_instance .*?^    }\n", RECIPE, re.MULTILINE | re.DOTALL)[0])
 SHARED = SHARED.replace("eth0", "eth").replace("10.0.0.100", "10.9.9.100")
+SHARE_OWN = re.search(r"keelfs share %s .*\n.*" % OWN, RECIPE)[0]
 SHARE = "keelfs share keepalived"
 
 
@@ -49,6 +50,10 @@ def a_pair_keeps_its_addresses_and_priorities(s, n1, n2):
         m.put(CONF, SHARED)
         m.must("systemctl reload keepalived")
         m.must(SHARE + " --yes && " + SHARE + " --publish")
+        m.must(SHARE_OWN)
+    for priority, holder in (200, n2), (100, n1):
+        n2.must("sed -i '1s/.*/priority %d/' %s && keelfs share %s --publish" % (priority, OWN, OWN))
+        expect_holder(s, holder)
     n1.must("systemctl stop keepalived")
     expect_holder(s, n2)
 
