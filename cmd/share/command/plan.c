@@ -361,7 +361,7 @@ void share_plan_make(struct share_plan *p, const struct args *a,
     if ((p->seeds | p->joins) != 0 && pause_file_exists(&p->runner.records)) {
         ctl_fail(CTL_ERROR,
                  "%s is paused: first end that with --publish or --reset",
-                 name);
+                 a->words[0]);
     }
     if (p->existed && ((p->seeds | p->joins) & 1) != 0 &&
         !fields_has(&p->variables, "SOURCE", "")) {
