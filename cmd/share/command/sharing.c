@@ -12,6 +12,7 @@
 #include "cmd/share/local/journal.h"
 #include "cmd/share/local/packages.h"
 #include "cmd/share/local/roots.h"
+#include "cmd/share/service/check.h"
 #include "cmd/share/state.h"
 #include "cmd/share/unit/bind_mount.h"
 #include "cmd/share/unit/main_loop.h"
@@ -116,8 +117,14 @@ static int stop(const char *name)
     scoped_arena arena = {0};
     const struct share_settings s = read_settings(&arena, name);
     const bool has_ended = share_has_departed(name) || !share_is_enabled(&s);
+    struct records records;
     struct fault why;
+    records_init(&records, name);
+    const bool was_installing = journal_exists(&records);
     take_back(name);
+    if (was_installing) {
+        (void)check_compile(&s, NULL, NULL); /* it reports a failure */
+    }
     /* Otherwise the service keeps the bind mount until the next start. */
     if (has_ended && bind_mount_exists(&s)) {
         ctl_warn("%s has its files from before sharing again",

@@ -123,6 +123,11 @@ enum status journal_commit(struct records *r, struct fault *reterr)
     return finish(r, false, reterr);
 }
 
+bool journal_exists(const struct records *r)
+{
+    return file_exists(r->directory, JOURNAL);
+}
+
 enum status journal_take_back(struct records *r, struct fault *reterr)
 {
     return file_exists(r->directory, JOURNAL) ? finish(r, true, reterr) : ST_OK;

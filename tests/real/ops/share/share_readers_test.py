@@ -6,7 +6,7 @@ import dataclasses
 import tempfile
 
 from harness import catalogue, machine_disk, release, scene
-from harness.scene import AWAIT, CONF, RESET, scenario
+from harness.scene import AWAIT, CONF, RESET, START_SHARE, STOP_SHARE, scenario
 from harness.tap import expect, expect_equal
 
 WEB_AND_MAIL = dataclasses.replace(catalogue.read("nginx"), title="mail-and-web", packages="nginx dovecot-imapd postfix")
@@ -146,6 +146,13 @@ def each_machine_builds_the_maps_of_postfix(s, n1, n2):
     s.expect_warning("share_held_back", n2)
     expect_alias(s, "carl", n1)
     expect_alias(s, "bob", n2)
+
+    n2.must(f"keelfs share postfix --check '! grep carl {VIRTUAL} && (! grep fred {VIRTUAL} || sleep 20)'")
+    n1.must(f"echo info fred >{VIRTUAL}")
+    expect_alias(s, "fred", n2)
+    n2.must(STOP_SHARE)
+    expect_alias(s, "bob", n2)
+    n2.must(START_SHARE + "; keelfs share postfix --check true")
 
     n2.must("systemctl stop postfix postfix@-")
     n1.must(f"echo info dora >{VIRTUAL}")
