@@ -21,6 +21,7 @@ static const struct failure {
                 {"share_lost_track", "has lost track of its files", NULL},
                 {"share_local_change", "has a package's own change", NULL},
                 {"share_not_carried", "has a path that is not carried", NULL},
+                {"share_lacks_path", "lacks a path that others share", NULL},
                 {"share_stalled", "cannot exchange changes", NULL},
                 {"share_paused", "has been paused for over an hour", NULL},
                 {"share_stale_mount", "has a container with an old file", NULL},

@@ -52,6 +52,10 @@ void former_services_print(const char *report)
                      "machine had:\n%s",
                      buf_text(&text));
     }
+    if (strstr(buf_text(&text), "  keelfs share ") != NULL) {
+        (void)puts("There, 'keelfs share' alone prints the shares' commands "
+                   "with their flags.");
+    }
 }
 
 static void print_member(const struct provision *i, const char *line,

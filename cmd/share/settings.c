@@ -128,6 +128,7 @@ struct share_settings share_settings_of(struct arena *arena, const char *name,
         .check = copy(arena, variables, "CHECK"),
         .ignore = copy(arena, variables, "IGNORE"),
         .reads = copy(arena, variables, "READS"),
+        .declined = copy(arena, variables, "DECLINED"),
         .owners = copy(arena, variables, "OWNERS"),
         .restarts = fields_has(variables, "RESTART", "yes") ||
                     (fields_has(variables, "RESTART", RESTART_IF_UNCHECKED) &&
@@ -155,6 +156,47 @@ bool share_settings_load(const char *name, struct buf *ret_variables)
     buf_append(ret_variables, buf_bytes(&unit->environment));
     (void)unit_read_environment_files(unit, ret_variables);
     return true;
+}
+
+bool share_overlaps_path(const struct share_settings *s, const char *path)
+{
+    scoped_buf paths = {0};
+    bool does = false;
+    names_split(s->reads, &paths);
+    for (size_t i = 0; i < s->roots_count; i++) {
+        unit_list_add(&paths, s->roots[i].local);
+    }
+    registry_each (own, &paths) {
+        does |= path_is_within(own, path) || path_is_within(path, own);
+    }
+    return does;
+}
+
+bool share_overlaps_root(const struct share_settings *s,
+                         const struct share_root *root)
+{
+    bool does = share_overlaps_path(s, root->local);
+    for (size_t i = 0; i < s->roots_count; i++) {
+        does |= strcmp(s->roots[i].source, root->source) == 0;
+    }
+    return does;
+}
+
+/* Spaces separate the paths, so a path's own become question marks. */
+void share_decline(struct buf *declined, const char *path)
+{
+    buf_puts(declined, declined->size > 0 ? " " : "");
+    for (; *path != '\0'; path++) {
+        buf_append_byte(declined, *path == ' ' ? '?' : (uint8_t)*path);
+    }
+}
+
+bool share_has_declined(const struct share_settings *s, const char *path)
+{
+    scoped_buf all = {0}, word = {0};
+    names_split(s->declined, &all);
+    share_decline(&word, path);
+    return unit_list_has(&all, buf_text(&word));
 }
 
 bool share_is_enabled(const struct share_settings *s)

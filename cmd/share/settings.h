@@ -25,6 +25,7 @@ struct share_settings {
     const char *reload;
     const char *check;    /* a shell command, or "" */
     const char *ignore;   /* patterns, separated by spaces */
+    const char *declined; /* see share_decline() */
     const char *owners;   /* "names", "numbers", or "" if nobody has chosen */
     bool has_known_check; /* it is from the table of services (check.h) */
     bool restarts;  /* a change restarts the service instead of a reload */
@@ -65,6 +66,16 @@ struct share_settings share_settings_of(struct arena *arena, const char *name,
 /* Asks systemd for the variables that the share would start with. Returns false
  * if it does not respond, or lacks the unit. */
 bool share_settings_load(const char *name, struct buf *ret_variables);
+
+/* Whether the share has or reads this local path, or a part of it. */
+bool share_overlaps_path(const struct share_settings *s, const char *path);
+/* Likewise, or it has the root's source at another local path. */
+bool share_overlaps_root(const struct share_settings *s,
+                         const struct share_root *root);
+/* Adds a path to a value of DECLINED. That has the paths which other machines
+ * share, and which this one leaves out on purpose. */
+void share_decline(struct buf *declined, const char *path);
+bool share_has_declined(const struct share_settings *s, const char *path);
 
 bool share_is_enabled(const struct share_settings *s);
 

@@ -59,6 +59,7 @@
 #define SHARE_STALLED      "share_stalled"
 #define SHARE_PAUSED       "share_paused"
 #define SHARE_STALE_MOUNT  "share_stale_mount"
+#define SHARE_LACKS_PATH   "share_lacks_path"
 #define SHARE_BUSY_FILE    "busy_file"
 
 const char *share_run_dir(const char *root, const char *name,

@@ -7,6 +7,7 @@
 #include "cmd/ctl/message.h"
 #include "cmd/local/service_search.h"
 #include "cmd/local/share_name.h"
+#include "cmd/share/command/adoption.h"
 #include "cmd/share/command/existing.h"
 #include "cmd/share/command/plan.h"
 #include "cmd/share/known_services.h"
@@ -315,6 +316,65 @@ static void choose_flags(struct choices *c)
     choose_one_of(c, "own-writes", "OWN_WRITES", "local", "shared");
 }
 
+/* --- the cluster's definition --- */
+
+static void read_definition(struct choices *c, const char *source,
+                            struct definition *ret)
+{
+    const char *mount = settings_of(c).mount;
+    struct fault why;
+    *ret = (struct definition){0};
+    if (mount[0] != '\0') { /* otherwise the plan fails */
+        share_plan_await_mount(mount);
+        ctl_check(definition_read(&c->plan->arena, mount, source, ret, &why),
+                  &why);
+    }
+}
+
+static void adopt_definition(struct choices *c)
+{
+    const struct share_settings s = settings_of(c);
+    scoped_buf variables = {0};
+    struct definition d;
+    read_definition(c, s.roots[0].source, &d);
+    adoption_choose(c->args, &s, &d, &variables);
+    registry_each (variable, &variables) {
+        scoped_buf name = {0};
+        buf_printf(&name, "%.*s", (int)strcspn(variable, "="), variable);
+        choose(c, buf_text(&name), variable + name.size + 1);
+    }
+    definition_fini(&d);
+}
+
+/* The commands that rebuild a machine name the paths. The share still gets the
+ * units that the other machines have, if a survey finds them here too. */
+static void add_recorded_units(struct choices *c)
+{
+    scoped_buf source = {0};
+    struct definition d;
+    struct service_survey found;
+    if (args_given(c->args, "source")) {
+        buf_puts(&source, args_text(c->args, "source"));
+    } else {
+        (void)find_source(settings_of(c).mount,
+                          args_item(c->args, "directory", 0), &source);
+    }
+    read_definition(c, buf_text(&source), &d);
+    if (d.units.size > 0) {
+        service_survey_make(&found, c->name, &c->units, d.mount);
+        registry_each (unit, &d.units) {
+            if (unit_list_has(&found.units, unit)) {
+                unit_list_add(&c->survey.units, unit);
+            }
+            if (unit_list_has(&found.deciding, unit)) {
+                unit_list_add(&c->survey.deciding, unit);
+            }
+        }
+        service_survey_fini(&found);
+    }
+    definition_fini(&d);
+}
+
 /* --- the share and its units --- */
 
 static void load_share(struct choices *c, const char *share)
@@ -385,6 +445,9 @@ static void survey_service(struct choices *c)
     for (size_t i = 0; i < c->units.count; i++) {
         unit_list_add(&c->survey.units, c->units.all[i].id);
         unit_list_add(&c->survey.deciding, c->units.all[i].id);
+    }
+    if (args_given(c->args, "directory")) {
+        add_recorded_units(c);
     }
     if (c->units.count == 0) {
         await_shared_unit(c);
@@ -484,6 +547,9 @@ void share_plan_choose(struct share_plan *p, const struct args *a,
         choose_for_path(&c);
     } else {
         choose_for_service(&c);
+    }
+    if (!p->existed) {
+        adopt_definition(&c);
     }
     choose_flags(&c);
     p->settings = settings_of(&c);

@@ -298,6 +298,7 @@ void requests_resolve(const struct share_settings *s,
     static struct runner runner;
     char dir[PATH_MAX];
     struct fault why;
+    const char *name = s->has_service ? s->name : s->roots[0].local;
     if (!is_started(s)) {
         ctl_fail(CTL_ERROR, "%s does not run: first run 'systemctl start %s'",
                  s->share, s->share);
@@ -324,14 +325,13 @@ void requests_resolve(const struct share_settings *s,
         if (is_incomplete) {
             ctl_fail(CTL_ERROR,
                      "the other files of %s are equal, but those still differ",
-                     s->name);
+                     name);
         }
         (void)printf(
             "The other files of %s are equal here and in the cluster%s.\n",
-            s->name, keeps_packaged ? ", apart from packages' changes" : "");
+            name, keeps_packaged ? ", apart from packages' changes" : "");
         return;
     }
     (void)printf("This machine and the cluster have the same files of %s%s.\n",
-                 s->name,
-                 keeps_packaged ? ", apart from packages' changes" : "");
+                 name, keeps_packaged ? ", apart from packages' changes" : "");
 }

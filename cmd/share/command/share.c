@@ -9,14 +9,17 @@
 #include "cmd/local/local_machine.h"
 #include "cmd/local/service_search.h"
 #include "cmd/local/share_name.h"
+#include "cmd/share/cluster/definition.h"
 #include "cmd/share/cluster/seeding.h"
 #include "cmd/share/command/differences.h"
 #include "cmd/share/command/existing.h"
 #include "cmd/share/command/plan.h"
+#include "cmd/share/command/rebuild.h"
 #include "cmd/share/command/requests.h"
 #include "cmd/share/commands.h"
 #include "cmd/share/service/check.h"
 #include "cmd/share/state.h"
+#include "lib/base/quote.h"
 #include "lib/base/text.h"
 
 #define SETTINGS_FLAGS                                                         \
@@ -73,6 +76,7 @@ struct setup {
     struct buf old_drop_in;
     uint32_t seeded; /* a bit for each root */
     bool has_restarted;
+    bool has_lost_race; /* another machine has made a first copy meanwhile */
     struct fault why;
 };
 
@@ -159,6 +163,7 @@ static enum status seed(struct setup *u)
             seeding_run(&p->runner.source, i,
                         has_numbers ? OWNERS_NUMBERS : OWNERS_NAMES, &u->why);
         if (st == ST_EXISTS) {
+            u->has_lost_race = true;
             u->seeded = 0; /* that machine may have joined them */
             return fault_set(&u->why, st,
                              "another machine has just created %s: run this "
@@ -302,9 +307,55 @@ static void print_result(const struct share_plan *p)
     }
 }
 
-static void share(const struct args *a, const char *name)
+/* A machine that is being set up may never have started the service. */
+static void name_stopped_service(struct share_plan *p)
+{
+    scoped_buf words = {0};
+    struct units daemons;
+    bool is_in_use = !daemons_read(&p->arena, p->settings.units, &daemons);
+    for (size_t i = 0; i < daemons.count; i++) {
+        const struct unit *unit = &daemons.all[i];
+        is_in_use |= !unit_is_inactive(unit) || unit->triggered_by.size > 0 ||
+                     daemon_is_elected(share_machine_root(), unit);
+        buf_puts(&words, " ");
+        quote_shell_word(&words, unit->id);
+    }
+    if (!is_in_use && words.size > 0) {
+        ctl_note("Note: the service does not run here. To start it: systemctl "
+                 "enable --now%s",
+                 buf_text(&words));
+    }
+}
+
+/* A failure leaves the share working, because it does not need the definition.
+ */
+static void record_definition(const struct share_plan *p, bool may_be_standby)
+{
+    scoped_buf variables = {0};
+    const struct buf none = {0};
+    struct fault why;
+    if (may_be_standby) {
+        return;
+    }
+    const enum status st =
+        share_settings_load(p->settings.name, &variables)
+            ? definition_record(&p->settings, &variables,
+                                p->existed ? &p->variables : &none, &why)
+            : fault_set(&why, ST_IO, "cannot ask systemd about %s",
+                        p->settings.share);
+    if (st != ST_OK) {
+        ctl_warn("later machines will not learn these settings until you "
+                 "repeat the command: %s",
+                 why.text);
+    }
+}
+
+/* Returns false if `may_yield`, and another machine has made a first copy
+ * meanwhile. This one can then join that. */
+static bool share(const struct args *a, const char *name, bool may_yield)
 {
     static struct share_plan plan;
+    plan = (struct share_plan){0};
     struct setup u = {.plan = &plan};
     scoped_buf error = {0};
     share_plan_make(&plan, a, name);
@@ -319,14 +370,27 @@ static void share(const struct args *a, const char *name)
     /* A lost connection to this machine must not leave half a share. */
     (void)signal(SIGHUP, SIG_IGN);
     (void)signal(SIGPIPE, SIG_IGN);
-    if (carry_out(&u) != ST_OK) {
+    const struct share_world *w = &plan.runner.world;
+    const bool may_be_standby =
+        plan.seeds == 0 &&
+        rules_may_be_standby(&w->ledger, &w->memory, &w->facts);
+    const bool is_shared = carry_out(&u) == ST_OK;
+    if (is_shared) {
+        record_definition(&plan, may_be_standby);
+        print_result(&plan);
+    } else {
         take_back(&u);
+    }
+    if (!is_shared && !(u.has_lost_race && may_yield)) {
         ctl_fail(CTL_ERROR, "%s. %s was changed", u.why.text,
                  plan.converts != 0 ? "Nothing but the owners" : "Nothing");
     }
-    print_result(&plan);
+    if (is_shared && !plan.existed && (plan.joins & 1) != 0) {
+        name_stopped_service(&plan);
+    }
     buf_fini(&u.old_drop_in);
     share_plan_fini(&plan);
+    return is_shared;
 }
 
 /* --- an existing share --- */
@@ -362,8 +426,7 @@ static bool is_named(const struct args *a, const char *root)
     return is;
 }
 
-/* Returns false if none of the paths that the service only reads is named. */
-static bool drop_reads(const struct args *a, const struct share_settings *s,
+static void drop_reads(const struct args *a, const struct share_settings *s,
                        struct buf *variables)
 {
     scoped_buf reads = {0}, kept = {0};
@@ -379,7 +442,45 @@ static bool drop_reads(const struct args *a, const struct share_settings *s,
     if (has_dropped) {
         fields_set(variables, "READS", buf_text(&kept));
     }
-    return has_dropped;
+}
+
+/* Sets DECLINED, so that the named paths cause no warning. Returns false if
+ * neither the share nor its definition has one of them. */
+static bool decline_roots(const struct args *a, const struct share_settings *s,
+                          struct buf *variables)
+{
+    scoped_arena arena = {0};
+    scoped_buf paths = {0}, declined = {0};
+    struct definition d;
+    bool has_one = false;
+    /* A machine can drop its own paths without the cluster. */
+    names_split(s->reads, &paths);
+    for (size_t i = 0; i < s->roots_count; i++) {
+        unit_list_add(&paths, s->roots[i].local);
+    }
+    registry_each (path, &paths) {
+        has_one |= is_named(a, path);
+    }
+    const bool needs_cluster = !has_one || args_item(a, "directory", 1) != NULL;
+    if (needs_cluster && definition_read(&arena, s->mount, s->roots[0].source,
+                                         &d, NULL) == ST_OK) {
+        for (size_t i = 0; i < d.roots_count; i++) {
+            unit_list_add(&paths, d.roots[i].local);
+        }
+        registry_each (path, &d.reads) {
+            unit_list_add(&paths, path);
+        }
+        definition_fini(&d);
+    }
+    buf_puts(&declined, s->declined);
+    registry_each (path, &paths) {
+        has_one |= is_named(a, path);
+        if (is_named(a, path) && !share_has_declined(s, path)) {
+            share_decline(&declined, path);
+        }
+    }
+    fields_set(variables, "DECLINED", buf_text(&declined));
+    return has_one;
 }
 
 /* Moves the other paths up. Returns false if there is none. */
@@ -400,7 +501,8 @@ static bool drop_roots(const struct args *a, const struct share_settings *s)
                        s->roots[i].source);
         }
     }
-    if (!drop_reads(a, s, &variables) && kept == s->roots_count) {
+    drop_reads(a, s, &variables);
+    if (!decline_roots(a, s, &variables)) {
         ctl_fail(CTL_ERROR, "the share %s has no such path: see 'keelfs share'",
                  s->name);
     }
@@ -558,6 +660,7 @@ int ctl_share(const struct args *a)
     }
     if (a->words_count == 0) {
         existing_list();
+        rebuild_print();
         return 0;
     }
     parse_name(a, &name);
@@ -572,7 +675,13 @@ int ctl_share(const struct args *a)
     } else if (action != NULL) {
         resolve(a, buf_text(&name), action);
     } else {
-        share(a, buf_text(&name));
+        /* Each path can be lost to another machine only once. */
+        for (size_t lost = 0;
+             !share(a, buf_text(&name), lost < SHARE_ROOTS_MAX); lost++) {
+            ctl_note("Another machine has just shared these files, so this one "
+                     "joins it.");
+            machine_sleep_ms(1000);
+        }
     }
     return 0;
 }

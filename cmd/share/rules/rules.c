@@ -405,14 +405,14 @@ static void take_request(struct reconciler *r)
 
 /* Any write but the mirror's would end a standby. A source that `keelfs undo`
  * has brought back looks the same, because it lacks the verdict. */
-static bool may_be_standby(const struct reconciler *r)
+bool rules_may_be_standby(const struct ledger *l, const struct memory *m,
+                          const struct facts *f)
 {
-    const struct verdict *v = &r->facts->verdict;
-    const bool is_foreign = v->serial == 0
-                                ? r->memory->primary != r->facts->cluster
-                                : v->cluster != r->facts->cluster;
-    bool may = is_foreign && r->memory->forced != REQUEST_PUBLISH;
-    ledger_each(p, r->ledger)
+    const struct verdict *v = &f->verdict;
+    const bool is_foreign =
+        v->serial == 0 ? m->primary != f->cluster : v->cluster != f->cluster;
+    bool may = is_foreign && m->forced != REQUEST_PUBLISH;
+    ledger_each(p, l)
     {
         may &= p->shared.kind != ENTRY_FILE || p->may_be_mirrored;
     }
@@ -452,7 +452,8 @@ static void observe_verdict(struct reconciler *r)
                          : 0;
     }
     r->decision.version = ledger_version(r->ledger);
-    r->decision.may_be_standby = may_be_standby(r);
+    r->decision.may_be_standby =
+        rules_may_be_standby(r->ledger, r->memory, r->facts);
     r->decision.judged = judge(r);
     note_heartbeat(&m->verdict, &r->facts->verdict, r->facts->now_ns);
     note_heartbeat(&m->turn, &r->facts->turn, r->facts->now_ns);
@@ -842,7 +843,8 @@ static enum share_state reconcile(struct reconciler *r)
     if (!awaits_parts(r) || is_first_look) {
         take_request(r);
     }
-    r->decision.may_be_standby = may_be_standby(r);
+    r->decision.may_be_standby =
+        rules_may_be_standby(r->ledger, r->memory, r->facts);
     r->decision.lost = find_loss(r);
     if (r->decision.lost != LOST_NOT) {
         return SHARE_LOST;

@@ -189,5 +189,8 @@ void rules_note_failure(struct ledger *l, struct share_path *p);
 /* Whether the local version is one that the cluster lacks. */
 bool path_has_edit(const struct share_path *p);
 uint64_t version_hash(struct share_version v);
+/* Any write but the mirror's would end a standby (cmd-H4). */
+bool rules_may_be_standby(const struct ledger *l, const struct memory *m,
+                          const struct facts *f);
 
 #endif

@@ -1,5 +1,5 @@
 /* Runs a share's check. The command comes from this machine's settings or from
- * the table of services, and never from the store.
+ * the table of services, and from the store only if root has confirmed it.
  *
  * A check from the table may not fit this machine, as when the daemon has its
  * files elsewhere. It therefore counts only once it has passed here. */

@@ -21,6 +21,7 @@
 #include "cmd/share/service/check.h"
 #include "cmd/share/state.h"
 #include "cmd/share/unit/bind_mount.h"
+#include "cmd/share/unit/forgotten_paths.h"
 #include "cmd/share/unit/neighbors_monitor.h"
 #include "cmd/share/unit/owners_monitor.h"
 #include "cmd/share/unit/warnings.h"
@@ -55,6 +56,7 @@ struct main_loop {
     struct buf mounts;  /* those findings */
     struct owners_monitor owners;
     struct neighbors_monitor neighbors;
+    struct forgotten_paths forgotten;
     int64_t departed_ns; /* when to look for departed machines, or 0 */
     struct buf dropped;  /* see departed.h */
 };
@@ -474,6 +476,7 @@ static void report(struct main_loop *loop, bool is_waiting)
     }
     warnings_of_reads(r, &loop->neighbors.last.unshared, &findings);
     buf_append(&findings, buf_bytes(&loop->mounts));
+    buf_append(&findings, buf_bytes(&loop->forgotten.findings));
     buf_append(&findings, buf_bytes(&loop->owners.findings));
     if (loop->is_paused && pause_file_is_old(&r->records)) {
         warnings_of_pause(r, &findings);
@@ -538,6 +541,8 @@ static int64_t tidy_up(struct main_loop *loop)
         !owners_monitor_step(&loop->owners, r)) {
         due_ns = job_now_ns() + RETRY_NS;
     }
+    forgotten_paths_step(&loop->forgotten, r);
+    due_ns = earlier(due_ns, loop->forgotten.due_ns);
     return earlier(due_ns, drop_departed_machines(loop));
 }
 

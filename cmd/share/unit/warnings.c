@@ -619,6 +619,23 @@ void warnings_of_pause(const struct runner *r, struct buf *to)
     arena_fini(&p.arena);
 }
 
+void warnings_of_forgotten_path(const struct runner *r, const char *path,
+                                struct buf *to)
+{
+    struct phrases p;
+    begin(&p, r, to);
+    add(&p, SHARE_LACKS_PATH,
+        say(&p,
+            "other machines have %s in the share of %s, but this one does not, "
+            "so it misses that path's changes",
+            path, p.name),
+        say(&p,
+            "to add it here too: %s --directory %s; to leave it out for good: "
+            "%s --stop --directory %s",
+            p.command, word(&p, path), p.command, word(&p, path)));
+    arena_fini(&p.arena);
+}
+
 /* --- containers --- */
 
 /* A replaced file was last in a stage, and the table shows that name. */

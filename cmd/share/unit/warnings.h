@@ -18,5 +18,8 @@ void warnings_of_mounts(const struct runner *r, struct buf *to);
 /* `unshared` has the paths that the service reads, and that no share has. */
 void warnings_of_reads(const struct runner *r, const struct buf *unshared,
                        struct buf *to);
+/* Other machines share this path, and this one does not. */
+void warnings_of_forgotten_path(const struct runner *r, const char *path,
+                                struct buf *to);
 
 #endif

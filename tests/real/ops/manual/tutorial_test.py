@@ -39,6 +39,11 @@ def the_guide_to_sharing_works(_):
     follow(("guides/SERVICES.md", None, "Recipes"), is_installed=True)
 
 
+@tap.test(limit=600, soak="boots machines")
+def the_guide_to_paths_works(_):
+    follow("guides/PATHS.md", is_installed=True)
+
+
 @tap.test(limit=600, soak="the tutorial has the same commands")
 def the_readme_works(_):
     follow(("../README.md", "Run it on three machines"), ("../README.md", None, "Run it on three machines"))
