@@ -32,6 +32,9 @@
 #define ROUND_NS   (250 * MS_NS) /* between two rounds of pausing */
 #define SETTLED_NS SECOND_NS     /* between checks that all are still paused */
 #define OVERDUE_NS (4 * SECOND_NS)
+/* How long paused holders of expired locks wait for the next process, which may
+ * be able to take those locks again (fs-L13). */
+#define RECLAIM_NS (30 * SECOND_NS)
 #define RETRY_NS   SECOND_NS
 #define REQUEST_MS 3000
 
@@ -70,6 +73,7 @@ static struct {
      * is moved forward for the time in which no lease runs. */
     int64_t renewed_ns;
     int64_t tick_ns, round_ns, search_ns;
+    int64_t lost_ns;    /* when the lease was found to have ended, or 0 */
     int64_t running_ns; /* when a round last found a holder running */
     int64_t allowed_ns; /* when the holders were last allowed to run */
 } keeper;
@@ -149,6 +153,19 @@ static bool is_relieved(void)
            !(keeper.has_paused_late && fs_paused_has_any(&keeper.locks.paused));
 }
 
+static void check_loss(int64_t now_ns)
+{
+    const bool awaits_reclaim = keeper.state == BRIDGING &&
+                                !hold_may_run(keeper.hold) &&
+                                now_ns - keeper.lost_ns < RECLAIM_NS;
+    if (keeper.lost_ns == 0 || awaits_reclaim || is_relieved()) {
+        return;
+    }
+    for (size_t i = 0; i < keeper.locks.count; i++) {
+        keeper.locks.files[i].is_lost = true;
+    }
+}
+
 static void on_tick(void *arg)
 {
     const int64_t now_ns = job_now_ns();
@@ -159,6 +176,7 @@ static void on_tick(void *arg)
     bool has_losses = false;
     (void)arg;
     keeper.search_ns = searches ? now_ns : keeper.search_ns;
+    check_loss(now_ns);
     fs_kept_follow(&keeper.locks, searches);
     for (size_t i = 0; i < keeper.locks.count; i++) {
         const struct fs_kept_file *f = &keeper.locks.files[i];
@@ -205,9 +223,7 @@ static void on_renewal(struct lease_keeper *k, enum status st)
     if (st == ST_OK) {
         keeper.renewed_ns = k->confirmed_ns;
     } else if (st == ST_LEASE_NOT_FOUND || (is_refused && has_expired)) {
-        for (size_t i = 0; i < keeper.locks.count; i++) {
-            keeper.locks.files[i].is_lost = true;
-        }
+        keeper.lost_ns = keeper.lost_ns != 0 ? keeper.lost_ns : job_now_ns();
     }
 }
 

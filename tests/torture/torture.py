@@ -96,7 +96,7 @@ class FaultyMember(Member):
             self.spawn()
 
     def reload(self):
-        self.remove_clock_memory()
+        self.pid = self.server()
         handover.hand_over(self)
 
     def reap(self, limit=20):
