@@ -66,6 +66,11 @@ def nginx_and_dovecot_get_a_renewed_certificate(s, n1, n2):
     n2.must("keelfs share --stop dovecot --directory /etc/letsencrypt")
     s.until("the end of the warning", lambda: "share_not_carried" not in n2.warnings())
 
+    n2.must("keelfs share --stop dovecot; keelfs share 2>&1 | sed -n 's/^  keelfs share .*/& --yes/p' >/root/commands")
+    n2.must("sh -e /root/commands && keelfs share dovecot | grep 'Reads: */etc/letsencrypt'")
+    issue(n1, "www", 4)
+    expect_certificate(s, "www-4", HTTPS, IMAPS)
+
 
 @scenario(machines=2)
 def a_site_that_precedes_its_certificate_in_another_share_needs_no_person(s, n1, n2):
