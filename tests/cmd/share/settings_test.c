@@ -1,5 +1,6 @@
 #include "cmd/share/settings.h"
 
+#include "cmd/local/share_name.h"
 #include "cmd/share/known_services.h"
 #include "lib/base/text.h"
 #include "lib/pki/fields.h"
@@ -93,4 +94,34 @@ TEST(settings, a_service_is_known_by_the_names_of_other_distributions)
         EXPECT_INT(known[1].keeps_own_writes, known[0].keeps_own_writes);
         EXPECT_TEXT(known[1].check, known[0].check);
     }
+}
+
+/* After the prefix, the names are those of `systemd-escape --path`. */
+TEST(settings, a_path_names_its_share)
+{
+    static const char *const rows[][3] = {
+        {"/etc//sudoers.d/", "path--etc-sudoers.d", "/etc/sudoers.d"},
+        {"/opt/my-app/a b", "path--opt-my\\x2dapp-a\\x20b", "/opt/my-app/a b"},
+        {"/.x", "path--\\x2ex", "/.x"}};
+    for (size_t i = 0; i < count_of(rows); i++) {
+        scoped_buf name = {0}, path = {0};
+        EXPECT(share_name_of_path(rows[i][0], &name));
+        EXPECT_TEXT(buf_text(&name), rows[i][1]);
+        EXPECT_TEXT(share_name_put_argument(rows[i][1], &path), rows[i][2]);
+    }
+    scoped_buf refused = {0};
+    EXPECT(!share_name_of_path("/", &refused));
+    EXPECT(!share_name_of_path("/etc/../root", &refused));
+}
+
+TEST(settings, a_path_has_no_units_and_the_check_of_its_row)
+{
+    scoped_arena arena = {0};
+    scoped_buf variables = {0};
+    fields_set(&variables, "DIRECTORY", "/etc/sudoers.d");
+    const struct share_settings s =
+        share_settings_of(&arena, "path--etc-sudoers.d", &variables);
+    EXPECT(!s.has_service);
+    EXPECT_TEXT(s.units, "");
+    EXPECT_TEXT(s.check, "visudo -cf /etc/sudoers");
 }
