@@ -6,6 +6,7 @@
 #include "cmd/common/listing.h"
 #include "cmd/ctl/message.h"
 #include "cmd/local/local_machine.h"
+#include "cmd/local/service_search.h"
 #include "cmd/local/share_name.h"
 #include "cmd/local/units.h"
 #include "cmd/share/command/agent_check.h"
@@ -103,6 +104,33 @@ const char *existing_find(struct arena *arena, const char *name,
     return found;
 }
 
+bool existing_load(struct arena *arena, const char *name,
+                   struct share_settings *ret)
+{
+    scoped_buf variables = {0};
+    struct units units = {0};
+    struct fault why;
+    const enum status st = share_name_is_path(name)
+                               ? ST_OK
+                               : search_units(arena, name, &units, &why);
+    const char *found = existing_find(arena, name, &units);
+    if (found == NULL || strcmp(found, name) != 0) {
+        ctl_check(st, &why);
+    }
+    if (found == NULL || !share_settings_load(found, &variables)) {
+        return false;
+    }
+    *ret = share_settings_of(arena, found, &variables);
+    return true;
+}
+
+bool existing_is_running(const struct share_settings *s)
+{
+    scoped_arena arena = {0};
+    const struct unit *unit = unit_read_one(&arena, s->share);
+    return unit != NULL && unit->active == SYSTEMD_ACTIVE;
+}
+
 const char *existing_overlap(struct arena *arena, const char *name,
                              const char *path, bool must_contain)
 {
@@ -196,6 +224,15 @@ static void put_flags(const struct share_settings *s, struct buf *to)
     }
     buf_puts(to, s->keeps_own_writes ? " --own-writes local" : "");
     buf_puts(to, strcmp(s->owners, "numbers") == 0 ? " --owners numbers" : "");
+}
+
+const char *existing_put_roots(const struct share_settings *s, struct buf *to)
+{
+    for (size_t i = 0; i < s->roots_count; i++) {
+        const char *before = i + 1 < s->roots_count ? ", " : " and ";
+        buf_printf(to, "%s%s", i > 0 ? before : "", s->roots[i].local);
+    }
+    return buf_text(to);
 }
 
 void existing_print_flags(const struct share_settings *s)

@@ -7,15 +7,14 @@
 #include "cmd/common/progress.h"
 #include "cmd/ctl/message.h"
 #include "cmd/local/local_machine.h"
-#include "cmd/local/service_search.h"
 #include "cmd/local/share_name.h"
 #include "cmd/share/cluster/definition.h"
 #include "cmd/share/cluster/seeding.h"
-#include "cmd/share/command/differences.h"
 #include "cmd/share/command/existing.h"
 #include "cmd/share/command/plan.h"
 #include "cmd/share/command/rebuild.h"
 #include "cmd/share/command/requests.h"
+#include "cmd/share/command/stop.h"
 #include "cmd/share/commands.h"
 #include "cmd/share/service/check.h"
 #include "cmd/share/state.h"
@@ -141,13 +140,6 @@ static enum status write_settings(struct setup *u)
     return ST_OK;
 }
 
-static bool is_running(const struct share_settings *s)
-{
-    scoped_arena arena = {0};
-    const struct unit *unit = unit_read_one(&arena, s->share);
-    return unit != NULL && unit->active == SYSTEMD_ACTIVE;
-}
-
 /* The first root is the last to be copied, because a machine that finds it
  * takes only the paths that are there. */
 static enum status seed(struct setup *u)
@@ -212,7 +204,8 @@ static enum status carry_out(struct setup *u)
 {
     struct share_plan *p = u->plan;
     const bool has_new_roots = (p->seeds | p->joins) != 0;
-    if (!has_new_roots && p->variables.size == 0 && is_running(&p->settings)) {
+    if (!has_new_roots && p->variables.size == 0 &&
+        existing_is_running(&p->settings)) {
         return share_is_enabled(&p->settings) ? ST_OK : write_settings(u);
     }
     const bool checks =
@@ -257,15 +250,6 @@ static void take_back(const struct setup *u)
     }
 }
 
-static const char *list_roots(const struct share_settings *s, struct buf *to)
-{
-    for (size_t i = 0; i < s->roots_count; i++) {
-        const char *before = i + 1 < s->roots_count ? ", " : " and ";
-        buf_printf(to, "%s%s", i > 0 ? before : "", s->roots[i].local);
-    }
-    return buf_text(to);
-}
-
 static void print_effect(const struct share_plan *p)
 {
     const struct share_settings *s = &p->settings;
@@ -290,7 +274,7 @@ static void print_result(const struct share_plan *p)
 {
     const struct share_settings *s = &p->settings;
     scoped_buf roots = {0};
-    (void)printf("%s %s shared. ", list_roots(s, &roots),
+    (void)printf("%s %s shared. ", existing_put_roots(s, &roots),
                  s->roots_count > 1 ? "are" : "is");
     print_effect(p);
     if (s->keeps_own_writes) {
@@ -395,195 +379,11 @@ static bool share(const struct args *a, const char *name, bool may_yield)
 
 /* --- an existing share --- */
 
-/* Returns false if this machine has no such share. */
-static bool find_share(struct arena *arena, const char *name,
-                       struct share_settings *ret)
-{
-    scoped_buf variables = {0};
-    struct units units = {0};
-    struct fault why;
-    const enum status st = share_name_is_path(name)
-                               ? ST_OK
-                               : search_units(arena, name, &units, &why);
-    const char *found = existing_find(arena, name, &units);
-    if (found == NULL || strcmp(found, name) != 0) {
-        ctl_check(st, &why);
-    }
-    if (found == NULL || !share_settings_load(found, &variables)) {
-        return false;
-    }
-    *ret = share_settings_of(arena, found, &variables);
-    return true;
-}
-
-static bool is_named(const struct args *a, const char *root)
-{
-    const char *path;
-    bool is = false;
-    for (size_t i = 0; (path = args_item(a, "directory", i)) != NULL; i++) {
-        is |= path_is_within(path, root) && path_is_within(root, path);
-    }
-    return is;
-}
-
-static void drop_reads(const struct args *a, const struct share_settings *s,
-                       struct buf *variables)
-{
-    scoped_buf reads = {0}, kept = {0};
-    bool has_dropped = false;
-    names_split(s->reads, &reads);
-    registry_each (path, &reads) {
-        if (is_named(a, path)) {
-            has_dropped = true;
-        } else {
-            buf_printf(&kept, "%s%s", kept.size > 0 ? " " : "", path);
-        }
-    }
-    if (has_dropped) {
-        fields_set(variables, "READS", buf_text(&kept));
-    }
-}
-
-/* Sets DECLINED, so that the named paths cause no warning. Returns false if
- * neither the share nor its definition has one of them. */
-static bool decline_roots(const struct args *a, const struct share_settings *s,
-                          struct buf *variables)
-{
-    scoped_arena arena = {0};
-    scoped_buf paths = {0}, declined = {0};
-    struct definition d;
-    bool has_one = false;
-    /* A machine can drop its own paths without the cluster. */
-    names_split(s->reads, &paths);
-    for (size_t i = 0; i < s->roots_count; i++) {
-        unit_list_add(&paths, s->roots[i].local);
-    }
-    registry_each (path, &paths) {
-        has_one |= is_named(a, path);
-    }
-    const bool needs_cluster = !has_one || args_item(a, "directory", 1) != NULL;
-    if (needs_cluster && definition_read(&arena, s->mount, s->roots[0].source,
-                                         &d, NULL) == ST_OK) {
-        for (size_t i = 0; i < d.roots_count; i++) {
-            unit_list_add(&paths, d.roots[i].local);
-        }
-        registry_each (path, &d.reads) {
-            unit_list_add(&paths, path);
-        }
-        definition_fini(&d);
-    }
-    buf_puts(&declined, s->declined);
-    registry_each (path, &paths) {
-        has_one |= is_named(a, path);
-        if (is_named(a, path) && !share_has_declined(s, path)) {
-            share_decline(&declined, path);
-        }
-    }
-    fields_set(variables, "DECLINED", buf_text(&declined));
-    return has_one;
-}
-
-/* Moves the other paths up. Returns false if there is none. */
-static bool drop_roots(const struct args *a, const struct share_settings *s)
-{
-    scoped_buf variables = {0}, text = {0};
-    char name[VARIABLE_SIZE];
-    size_t kept = 0;
-    for (size_t i = 0; i < SHARE_ROOTS_MAX; i++) {
-        const bool stays =
-            i < s->roots_count && !is_named(a, s->roots[i].local);
-        fields_set(&variables, share_variable("DIRECTORY", i, name), "");
-        fields_set(&variables, share_variable("SOURCE", i, name), "");
-        if (stays) {
-            fields_set(&variables, share_variable("DIRECTORY", kept, name),
-                       s->roots[i].local);
-            fields_set(&variables, share_variable("SOURCE", kept++, name),
-                       s->roots[i].source);
-        }
-    }
-    drop_reads(a, s, &variables);
-    if (!decline_roots(a, s, &variables)) {
-        ctl_fail(CTL_ERROR, "the share %s has no such path: see 'keelfs share'",
-                 s->name);
-    }
-    if (kept == 0) {
-        return false;
-    }
-    share_drop_in_read(s->name, &text);
-    share_drop_in_change(&text, &variables);
-    share_drop_in_write(s->name, buf_bytes(&text));
-    if (!systemctl("daemon-reload", NULL, NULL) ||
-        !systemctl("try-restart", NULL, s->share)) {
-        ctl_fail(CTL_ERROR, "cannot restart %s: see 'systemctl status %s'",
-                 s->share, s->share);
-    }
-    return true;
-}
-
-/* Stops a share for good that `keelfs leave` has only disabled. */
-static void forget_departed(const char *name)
-{
-    char path[PATH_MAX];
-    if (!existing_remove(name) || unlink(share_departure(name, path)) != 0) {
-        ctl_fail(CTL_ERROR, "cannot remove the settings of keelfs-share@%s",
-                 name);
-    }
-}
-
-/* Returns a bit for each root that --stop ends. */
-static uint32_t stopped_roots(const struct args *a,
-                              const struct share_settings *s)
-{
-    uint32_t roots = 0;
-    for (size_t i = 0; i < s->roots_count; i++) {
-        const bool ends =
-            !args_given(a, "directory") || is_named(a, s->roots[i].local);
-        roots |= (uint32_t)ends << i;
-    }
-    return roots;
-}
-
-static void stop(const struct args *a, const char *name)
-{
-    scoped_arena arena = {0};
-    scoped_buf roots = {0};
-    struct share_settings s;
-    if (!find_share(&arena, name, &s)) {
-        if (share_has_departed(name)) {
-            forget_departed(name);
-        }
-        ctl_note("This machine does not share %s.", a->words[0]);
-        return;
-    }
-    if (is_running(&s)) {
-        requests_let_finish(&s);
-    }
-    differences_name_edits(&s, stopped_roots(a, &s));
-    for (size_t i = 0; i < s.roots_count; i++) {
-        if ((stopped_roots(a, &s) >> i & 1) != 0) {
-            existing_warn_readers(s.name, s.roots[i].local);
-        }
-    }
-    if (args_given(a, "directory") && drop_roots(a, &s)) {
-        (void)printf("This machine keeps those files, and shares only the "
-                     "other paths of %s.\n",
-                     s.name);
-        return;
-    }
-    if (!existing_remove(s.name)) {
-        ctl_fail(CTL_ERROR, "cannot stop %s: see 'systemctl status %s'",
-                 s.share, s.share);
-    }
-    (void)printf("This machine no longer shares %s. It keeps its files, and "
-                 "the cluster keeps its copy.\n",
-                 list_roots(&s, &roots));
-}
-
 static void resolve(const struct args *a, const char *name, const char *flag)
 {
     scoped_arena arena = {0};
     struct share_settings s;
-    if (!find_share(&arena, name, &s)) {
+    if (!existing_load(&arena, name, &s)) {
         ctl_fail(CTL_ERROR,
                  "this machine does not share %s: first run 'keelfs share %s'",
                  a->words[0], a->words[0]);
@@ -671,7 +471,7 @@ int ctl_share(const struct args *a)
     (void)signal(SIGIO, SIG_IGN); /* see side.c */
     if (args_bool(a, "stop")) {
         ctl_warn_ignored(a, "stop", SETTINGS_FLAGS);
-        stop(a, buf_text(&name));
+        stop_share(a, buf_text(&name));
     } else if (action != NULL) {
         resolve(a, buf_text(&name), action);
     } else {
