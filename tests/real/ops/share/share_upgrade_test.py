@@ -73,6 +73,7 @@ def a_cluster_with_a_share_is_upgraded_from_the_previous_release_under_writes(ba
 def manual_steps():
     """Returns the commands of the steps 2 to 5, which pass $units on in a file."""
     section = pathlib.Path(ROOT, "docs/operations/UPGRADE.md").read_text().split("\n## From older releases\n")[1]
+    section = section.split("\n## ")[0]
     note, *others = re.findall(r"^```\n(.*?)\n```$", section.replace("nginx", "app"), re.M | re.S)
     return [note + "; declare -p units >/root/units"] + [". /root/units; " + step for step in others]
 
