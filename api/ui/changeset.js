@@ -9,6 +9,7 @@ export const UNDO_PROGRAM = "keelfs-undo-";
 const ATTRIBUTES_VERB = "changed the attributes of";
 const NAMES_MAX = 3;
 const EDITORS_FILE = /(^|\/)(\.[^/]*\.sw([g-px]|px)|\.#[^/]*|#[^/]*#)$/;
+const INCOMPLETE = /(^|\/)\.#keelfs-incomplete[^/]*$/; // exists while a share publishes a large edit in parts
 
 export const hasBursts = event => / program=(?!keelfs( |$))/.test(event.author);
 export const isDeletion = event => event.what === "deleted";
@@ -53,9 +54,10 @@ function linkRename(event, other) {
   }
 }
 
-function noteDirectory(burst, event) {
-  if (event.isAlong || !isInStage(event.key)) {
-    burst.removesDirectory ||= isDeletion(event);
+function noteInBurst(burst, event) {
+  const isDirectory = event.key.endsWith("/");
+  if (event.isAlong || !(isDirectory ? isInStage(event.key) : INCOMPLETE.test(event.key))) {
+    burst.removesDirectory ||= isDirectory && isDeletion(event);
   } else if (creates(event)) {
     burst.isPublication = true;
     burst.openStages++;
@@ -118,9 +120,7 @@ export function fold(sources, named, horizon) {
     event.previous = byKey.get(event.key);
     linkRename(event, byKey.get(event.otherName));
     event.burst = last && continuesBurst(last, event) ? last.burst : beginBurst(event, horizon);
-    if (event.key.endsWith("/")) {
-      noteDirectory(event.burst, event);
-    }
+    noteInBurst(event.burst, event);
     byKey.set(event.key, event);
     byAuthor.set(author, event);
   }

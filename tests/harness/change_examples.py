@@ -59,6 +59,9 @@ EXAMPLES = [
     (WITH_SWAP + """'os.rename("f", "g"); os.unlink("g")'""", ["deleted f"]),
     (PUBLISH + "vim f=new sub/a= sub/b=new", ["changed f; deleted sub/a; created sub/b"]),
     (PUBLISH + "keelfs f=new '!sleep 1.1' sub/a=new", ["changed f, sub/a"]),
+    (PYTHON + """ -c 'import os, time
+open(".#keelfs-incomplete", "w").close(); os.unlink("f"); time.sleep(1.1)
+os.unlink("sub/a"); os.unlink(".#keelfs-incomplete")'""", ["deleted f, sub/a"]),
 ]
 # Where people are shown a more exact text than the summary.
 DESCRIPTIONS = {"chmod 600 f": ["changed the mode of f (640 to 600)"], SWAP: ["renamed f to f.old, sub/a to f"]}

@@ -20,7 +20,8 @@ struct report {
     struct step steps[];
 };
 
-/* It names nobody for another person's edit. */
+/* It names nobody for another person's edit. All parts of an edit need the same
+ * author, or the history would show them as separate changes. */
 static struct author find_author(const struct side *s,
                                  const struct steps *steps)
 {
@@ -133,8 +134,8 @@ enum part_result publisher_run(const struct source *source,
     }
     r->result = PART_FAILED;
     (void)!fault_set(&r->why, ST_IO, "the process that publishes has ended");
-    struct publication p = {source, find_author(&source->side, steps), *part,
-                            r};
+    struct publication p = {source, find_author(&source->side, part->edit),
+                            *part, r};
     p.part.steps.all = r->steps;
     const struct child writer = {.words = (const char *[]){"keelfs", NULL},
                                  .prepare = write_in_child,

@@ -61,7 +61,7 @@ static void adopt(struct ledger *l, const struct steps *steps)
  * a part is halved until it fits, and the next one begins twice as large. */
 enum part_result parts_publish(struct share_world *w, struct steps *steps)
 {
-    struct part part = {.old_mark = w->facts.mark};
+    struct part part = {.edit = steps, .old_mark = w->facts.mark};
     must(w->facts.mark[0] == '\0' ||
          parts_are_own(&w->ledger, &w->memory, &w->facts));
     for (size_t done = 0, count = PART_STEPS_MAX;;) {

@@ -18,6 +18,7 @@
 
 struct part {
     struct steps steps; /* borrowed; a part without any only ends the mark */
+    const struct steps *edit; /* the steps of all parts */
     /* The machines that the mark names before and after it; "" for no mark. */
     const char *old_mark, *new_mark;
 };
