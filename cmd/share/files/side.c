@@ -2,8 +2,11 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <linux/btrfs_tree.h>
+#include <linux/magic.h>
 #include <linux/openat2.h>
 #include <sys/syscall.h>
+#include <sys/vfs.h>
 #include <sys/xattr.h>
 #include <unistd.h>
 
@@ -109,6 +112,13 @@ static bool is_immutable(int fd)
             (STATX_ATTR_IMMUTABLE | STATX_ATTR_APPEND)) != 0;
 }
 
+static bool is_subvolume(const struct reading *r)
+{
+    struct statfs disk;
+    return r->stat.st_ino == BTRFS_FIRST_FREE_OBJECTID &&
+           fstatfs(r->fd, &disk) == 0 && disk.f_type == BTRFS_SUPER_MAGIC;
+}
+
 static int read_link(const struct side *s, struct place at, struct entry *ret)
 {
     char target[PATH_MAX];
@@ -171,23 +181,16 @@ int side_read(const struct side *s, struct place at, bool is_root,
         return EAGAIN;
     }
     ret->is_immutable = !s->is_source && is_immutable(ret->fd);
+    ret->is_subvolume = !s->is_source && !is_root && is_subvolume(ret);
     const int error = read_access(s, ret);
     return error == 0 && type == S_IFREG ? read_file(s, ret) : error;
 }
 
 /* --- creating --- */
 
-/* Returns the mask that a default ACL gives a file that is created with the
- * usual mode. A file whose group may not read it, although the ACL would allow
- * that, was made private on purpose, and its mode alone is the mask. */
-static mode_t inherited_mask(const struct entry *e, struct bytes acl)
-{
-    const mode_t mask = file_acl_mask(acl);
-    const bool is_private =
-        (file_acl_group(acl) & mask & ~e->mode & S_IRGRP) != 0;
-    return is_private ? 0 : mask & e->mode >> 3;
-}
-
+/* A new file's mask is its group's rights, as if it had been created with the
+ * shared mode. The mask that it had on the first machine is unknown, and a
+ * wider one would open a key that was created there with mode 0600. */
 int side_choose_access(const struct entry *e, int replaced, int directory,
                        struct arena *arena, struct file_access *ret)
 {
@@ -200,7 +203,6 @@ int side_choose_access(const struct entry *e, int replaced, int directory,
         int fd = side_open(directory, ".", O_RDONLY, false);
         error = fd >= 0 ? file_labels_read(fd, arena, &old.labels) : errno;
         old.labels = file_labels_inherit(old.labels, type);
-        old.mode = inherited_mask(e, old.labels.acl);
         close_quietly(&fd);
     }
     /* The ACL's other entries keep what its mask has allowed them. */

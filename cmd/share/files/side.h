@@ -40,6 +40,7 @@ struct reading {
     bool is_foreign;   /* a mount point, a special file, or too large */
     bool is_open;      /* for writing; only known for a local file */
     bool is_immutable; /* or append-only; likewise */
+    bool is_subvolume; /* of btrfs, below a local root */
     enum obstacle obstacle;
     int fd; /* of a file or directory, or -1 */
 };

@@ -288,6 +288,7 @@ static void update(struct local_scan *s, struct share_path *p,
     p->identity.found = r->is_mount_point ? IDENTITY_MOUNT : IDENTITY_NONE;
     p->is_open = r->is_open;
     p->is_immutable = r->is_immutable;
+    p->is_subvolume = r->is_subvolume;
     p->local_obstacle = r->obstacle;
     p->scanned.inode = is_settled ? r->stat.st_ino : 0;
     p->scanned.scan = s->scans;

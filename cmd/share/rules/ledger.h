@@ -45,6 +45,7 @@ enum obstacle {
     OBSTACLE_NONE,
     OBSTACLE_SIZE,
     OBSTACLE_IMMUTABLE, /* or append-only, so it cannot be replaced here */
+    OBSTACLE_SUBVOLUME, /* no rename leads there from the stage */
     OBSTACLE_DEPTH,
     OBSTACLE_NAME,
     OBSTACLE_SET_ID, /* the file is carried, but without that bit */
@@ -147,7 +148,8 @@ struct share_path {
     bool is_foreign;    /* a mount point or a special file */
     bool is_open;       /* for writing */
     bool is_immutable;
-    bool needs_sync; /* a power cut may still damage that version */
+    bool is_subvolume; /* of btrfs, below a root */
+    bool needs_sync;   /* a power cut may still damage that version */
     enum file_hold hold;
     struct scanned_file scanned;
 

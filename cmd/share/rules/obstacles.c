@@ -26,16 +26,28 @@ static bool is_received(const struct share_path *p)
     return p->state == PATH_INCOMING || p->state == PATH_MERGED;
 }
 
+static bool changes_name(const struct share_path *p)
+{
+    return p->local.kind != ENTRY_DIRECTORY ||
+           p->shared.kind != ENTRY_DIRECTORY;
+}
+
+static bool is_in_subvolume(struct ledger *l, const struct share_path *p)
+{
+    while (p != NULL && !p->is_subvolume) {
+        p = ledger_parent(l, p);
+    }
+    return p != NULL;
+}
+
 /* No name in an immutable directory can change, but a subdirectory's rights
  * can. A directory that cannot be created gets no contents either. */
 static bool is_locked_by(const struct share_path *p,
                          const struct share_path *parent)
 {
-    const bool changes_name =
-        p->local.kind != ENTRY_DIRECTORY || p->shared.kind != ENTRY_DIRECTORY;
     const bool lacks_parent = parent->obstacle == OBSTACLE_IMMUTABLE &&
                               parent->local.kind != ENTRY_DIRECTORY;
-    return lacks_parent || (parent->is_immutable && changes_name);
+    return lacks_parent || (parent->is_immutable && changes_name(p));
 }
 
 static enum obstacle obstacle_of_change(struct ledger *l, struct share_path *p)
@@ -44,6 +56,9 @@ static enum obstacle obstacle_of_change(struct ledger *l, struct share_path *p)
     if (is_received(p) &&
         (p->is_immutable || (parent != NULL && is_locked_by(p, parent)))) {
         return OBSTACLE_IMMUTABLE;
+    }
+    if (is_received(p) && changes_name(p) && is_in_subvolume(l, p)) {
+        return OBSTACLE_SUBVOLUME;
     }
     const bool is_too_large =
         (p->state == PATH_EDITED && obstacle_is_too_large(l, &p->local)) ||

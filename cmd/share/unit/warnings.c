@@ -428,6 +428,11 @@ static bool is_immutable(const struct share_path *p)
     return p->obstacle == OBSTACLE_IMMUTABLE;
 }
 
+static bool is_in_subvolume(const struct share_path *p)
+{
+    return p->obstacle == OBSTACLE_SUBVOLUME;
+}
+
 static bool is_too_deep(const struct share_path *p)
 {
     return p->obstacle == OBSTACLE_DEPTH;
@@ -483,6 +488,10 @@ static void add_obstacles(struct phrases *p)
                  "does not get the shared version, because it or its directory "
                  "is immutable or append-only on this machine",
                  "find that with lsattr, and remove it with chattr -ia");
+    add_obstacle(p, is_in_subvolume,
+                 "does not get the shared version, because it is in a btrfs "
+                 "subvolume below the shared directory on this machine",
+                 "replace the subvolume with an ordinary directory");
     add_obstacle(p, is_too_deep,
                  say(p,
                      "is not carried, because a shared path must be less than "
@@ -552,10 +561,12 @@ void warnings_of_decision(struct runner *r, struct buf *to)
     const struct decision *d = &r->world.decision;
     struct phrases p;
     begin(&p, r, to);
+    if (d->state != SHARE_UNINSTALLED) {
+        add_incomplete(&p); /* first, because it keeps --reset from working */
+    }
     if (d->state == SHARE_LOST) {
         add_loss(&p, d);
     } else if (d->state != SHARE_UNINSTALLED) {
-        add_incomplete(&p);
         const size_t size = to->size;
         add_own_failure(&p);
         if (to->size == size) {

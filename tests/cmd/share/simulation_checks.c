@@ -175,8 +175,16 @@ void resolve(void)
     each_machine(m)
     {
         if (state_of(m) != SHARE_IDLE || has_reason(m)) {
-            user_request(m, pick(2) == 0 ? REQUEST_RESET : REQUEST_PUBLISH);
+            const enum share_request request =
+                pick(2) == 0 ? REQUEST_RESET : REQUEST_PUBLISH;
+            user_request(m, request);
             settle();
+            /* A backup can have half an edit, which --reset does not install.
+             * The warning then names the other command. */
+            if (request == REQUEST_RESET && sim.cluster.mark[0] != '\0') {
+                user_request(m, REQUEST_PUBLISH);
+                settle();
+            }
             /* Without claims, another publication can cause a new conflict. */
             require(state_of(m) == SHARE_IDLE || m->right != CLAIM_ALLOWED,
                     "a command leaves machine %zu different", m->index);

@@ -156,6 +156,10 @@ def the_mark_of_a_silent_machine_is_reported_and_ends_by_a_command(base):
         share.settle("share_stalled")
         expect("n9 has published only a part" in share.field("findings"), share.field("findings"))
         expect_equal((share.order("reset"), contents(top)), (["share_stalled"], old), "after --reset")
+        os.rename(top, top + ".old")
+        old["b"] = b"1"
+        fill(top, old)
+        expect_equal(share.order("reset"), ["share_stalled", "share_lost_track"], "why --reset does nothing")
         expect_equal((share.order("publish"), contents(mount + "/app")), ([], old), "after --publish")
 
 

@@ -302,5 +302,36 @@ def writers_are_seen_in_two_btrfs_subvolumes(base):
             expect_equal((read(share.source + "/conf"), read(base + "/a/default")), (b"1\n", b"1\n"), "the shared files")
 
 
+@test(limit=120, needs=["mount", "mkfs.btrfs"], soak="makes a filesystem")
+def a_subvolume_below_a_root_stops_only_itself(base):
+    app = base + "/etc/app"
+    fill(base + "/etc")
+    run("truncate", "-s", "320M", base + "/image")
+    run("mkfs.btrfs", "-q", base + "/image")
+    with mounted("-o", "loop", base + "/image", base + "/etc"):
+        fill(app, conf=b"0")
+        run("btrfs", "subvolume", "create", app + "/sites")
+        fill(app + "/sites", received=b"0", edited=b"0")
+        with sharing(base, app) as share:
+            share.kill()
+            fill(share.source, conf=b"1")
+            fill(share.source + "/sites", received=b"1")
+            fill(share.source + "/sites/new", site=b"1")
+            fill(app + "/sites", edited=b"1")
+            share.spawn()
+            share.settle("share_not_carried")
+            expect_equal(contents(app), {"conf": b"1"}, "the files beside the subvolume")
+            expect_equal(read(share.source + "/sites/edited"), b"1", "the subvolume's own edit")
+            expect_equal(read(app + "/sites/received"), b"0", "the file in the subvolume")
+
+            share.kill()
+            shutil.copytree(app + "/sites", base + "/copy")
+            run("btrfs", "subvolume", "delete", app + "/sites")
+            shutil.copytree(base + "/copy", app + "/sites")
+            share.spawn()
+            share.settle()
+            expect_equal((read(app + "/sites/received"), read(app + "/sites/new/site")), (b"1", b"1"), "after the remedy")
+
+
 if __name__ == "__main__":
     tap.main(__doc__, lambda options: rig.NoNode())

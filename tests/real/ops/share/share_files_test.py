@@ -529,9 +529,9 @@ def an_acl_stays_local_and_opens_the_file_nowhere_else(base):
 @test(limit=90)
 def a_new_file_gets_the_acl_that_it_would_inherit_here(base):
     def with_default_acl(top, group):
-        """As after `setfacl -dm u:4242:rx,g::GROUP,o::-`."""
+        """As after `setfacl -dm u:4242:rwx,g::GROUP,o::-`."""
         anyone = 0xffffffff
-        acl = struct.pack("<I" + "HHI" * 5, 2, 1, 7, anyone, 2, 5, 4242, 4, group, anyone, 16, 5, anyone, 32, 0, anyone)
+        acl = struct.pack("<I" + "HHI" * 5, 2, 1, 7, anyone, 2, 7, 4242, 4, group, anyone, 16, 7, anyone, 32, 0, anyone)
         try:
             os.setxattr(top, "system.posix_acl_default", acl)
         except OSError as error:
@@ -547,13 +547,15 @@ def a_new_file_gets_the_acl_that_it_would_inherit_here(base):
             os.mkdir(base + "/" + name)
             for top in base, share.directory:
                 with_default_acl(top + "/" + name, group)
-        files = {"closed/new": 0o666, "closed/a/b/new": 0o666, "open/a/new": 0o666, "open/a/private": 0o600}
+        directories = "open/a", "open/a/b"
+        files = {"closed/private": 0o600, "open/new": 0o644, "open/a/b/new": 0o640, "open/a/private": 0o600}
         with stopped(share):
             for path, mode in files.items():
                 for top in base, share.source:
-                    os.makedirs(os.path.dirname(top + "/" + path), exist_ok=True)
+                    for directory in "closed", "open", *directories:
+                        os.makedirs(top + "/" + directory, 0o755, exist_ok=True)
                     os.close(os.open(top + "/" + path, os.O_CREAT, mode))
-            paths = [*files, "closed/a", "closed/a/b", "open/a"]
+            paths = [*files, *directories]
             for path in paths:
                 mode = os.stat(base + "/" + path).st_mode
                 os.chmod(share.source + "/" + path, mode & 0o707 | access(base + "/" + path)[2] << 3)
@@ -742,6 +744,19 @@ def a_publication_is_one_change_that_can_be_undone(base):
         share.run(rig.keelfs(), "--endpoints", share.node.endpoint, "undo", "/app", str(listed[0]["number"]), "--yes")
         share.settle()
         expect_sides(share, OLD)
+
+
+@test(limit=90)
+def an_edit_does_not_continue_the_one_before_it(base):
+    with sharing(base, OLD) as share:
+        since = int(read(base + "/a/.keelfs/revision"))
+        for files in {"a": b"1", "b": b"1"}, {"c": b"1"}:
+            with stopped(share):
+                fill(share.directory, files)
+            share.settle()
+            time.sleep(1.1)  # the pause that ends a change
+        listed = changes(share.node.endpoint, "/app", "--since", str(since))
+        expect_equal([(one["summary"], one["may_continue"]) for one in listed], [("created c", 0), ("created a, b", 0)])
 
 
 if __name__ == "__main__":
