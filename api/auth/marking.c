@@ -6,6 +6,7 @@
 
 #include "api/auth/internal.h"
 #include "lib/base/arena.h"
+#include "lib/kv/links.h"
 #include "lib/kv/role_keys.h"
 
 /* After so many failed comparisons, the records are replaced without one. */
@@ -62,16 +63,19 @@ static void add_compare(struct api_marking *m, struct bytes key,
 }
 
 /* Returns the marked record. The times and events of `r` describe an earlier
- * write, so they are left out. */
+ * write, so they are left out. So is the link field, with which the put would
+ * also change the file's other hard links. */
 static struct bytes marked_attrs(struct arena *arena, struct fs_record r)
 {
-    scoped_buf others = {}, attrs = {};
+    scoped_buf others = {}, attrs = {}, unlinked = {};
     r.given &= FS_GIVEN_MODE | FS_GIVEN_UID | FS_GIVEN_GID;
     r.changed_ns = r.version = 0;
     r.raises = 0;
     role_mark_set(&r, ROLE_MARK_KEY, &others);
     fs_record_write(&r, &attrs);
-    return arena_copy(arena, buf_bytes(&attrs));
+    kv_link_write(buf_bytes(&attrs), &(struct kv_link){.number = r.number},
+                  &unlinked);
+    return arena_copy(arena, buf_bytes(&unlinked));
 }
 
 static void mark_put(struct api_call *c, struct kv_put *put)

@@ -428,5 +428,20 @@ def a_roles_transaction_has_its_own_result_and_limits(base):
         expect_equal(readable(s.root, "/app/key", "/app/0", "/app/127"), [])
 
 
+@test(limit=120)
+def a_roles_put_changes_no_other_hard_link(base):
+    with site_of(base) as s:
+        s.add_role("app", "/app/")
+        s.add_role("blind", "/app/", access="write")
+        os.mkdir(s.root + "/app")
+        calls.put(s.root + "/original", b"text")
+        for user in "app", "blind":
+            name = s.root + "/app/" + user
+            os.link(s.root + "/original", name)
+            s.put("/app/" + user, login=("--user", user + ":x"))
+            expect_equal((calls.read(s.root + "/original"), calls.read(name)), (b"text", b"value"), user)
+            expect(not os.path.samefile(s.root + "/original", name), "the two files share an inode number")
+
+
 if __name__ == "__main__":
     tap.main(__doc__, lambda options: rig.NoNode())
