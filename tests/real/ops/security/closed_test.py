@@ -443,5 +443,19 @@ def a_roles_put_changes_no_other_hard_link(base):
             expect(not os.path.samefile(s.root + "/original", name), "the two files share an inode number")
 
 
+@test(limit=120)
+def a_registration_is_readable_whatever_its_key_was(base):
+    with site_of(base) as s:
+        s.add_role("app", "/app/")
+        os.mkdir(s.root + "/app")
+        calls.put(s.root + "/app/static", b"text")
+        os.chmod(s.root + "/app/static", 0o644)
+        for key in "/app/static", "/app/overwritten":
+            s.register(key, APP)
+        s.run("put", "/app/overwritten", "other", login=APP)
+        tap.wait_until(lambda: calls.read(s.root + "/app/overwritten") == b"value", 30, "the restored registration")
+        expect_equal(readable(s.root, "/app/static", "/app/overwritten"), ["/app/static", "/app/overwritten"])
+
+
 if __name__ == "__main__":
     tap.main(__doc__, lambda options: rig.NoNode())
