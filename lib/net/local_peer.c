@@ -50,12 +50,15 @@ static bool find_owner(const union peer_socket_address *client,
     if (fd < 0) {
         return false;
     }
-    /* A socket that its process has closed is reported as root's. */
+    /* A socket that its process has closed is reported as root's, and has no
+     * inode. One that is only shut down for writing still has its owner. For a
+     * socket that is gone, the kernel may describe a listener on its port. */
     const bool found =
         send(fd, &request, sizeof request, 0) == sizeof request &&
         recv(fd, &response, sizeof response, 0) == sizeof response &&
         response.header.nlmsg_type == SOCK_DIAG_BY_FAMILY &&
-        response.body.idiag_state == TCP_ESTABLISHED;
+        response.body.idiag_state != TCP_LISTEN &&
+        response.body.idiag_inode != 0;
     (void)close(fd);
     if (found) {
         *ret = response.body.idiag_uid;

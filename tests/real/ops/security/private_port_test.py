@@ -3,6 +3,8 @@
 """A new server with a mount and no authentication admits only root and its own user at the default client port."""
 
 import os
+import signal
+import socket
 import subprocess
 
 from harness import rig, tap
@@ -14,6 +16,19 @@ URL = "http://localhost:2379"
 
 def is_answered(user):
     return subprocess.run(["curl", "-sf", URL + "/version"], user=user, capture_output=True).returncode == 0
+
+
+def ask_and_half_close(member):
+    """Returns the response to a client that has ended its output before the server accepts it, as `nc -N` does."""
+    member.process.send_signal(signal.SIGSTOP)
+    try:
+        client = socket.create_connection(("127.0.0.1", 2379), 30)
+        client.sendall(b"GET /version HTTP/1.1\r\nHost: localhost\r\n\r\n")
+        client.shutdown(socket.SHUT_WR)
+    finally:
+        member.process.send_signal(signal.SIGCONT)
+    with client:
+        return client.recv(4096)
 
 
 @test(needs=("curl",))
@@ -35,6 +50,7 @@ def other_users_need_a_flag_or_authentication(base):
         member.start()
         expect_equal((is_answered(0), is_answered(65534)), (True, False), "a new server")
         tap.wait_until(lambda: "--listen-client-urls " + URL in member.output(), 10, "the refusal in the log")
+        expect(ask_and_half_close(member).startswith(b"HTTP/1.1 200"), "root was refused after a half-close")
         restart_and_expect(False, "after a restart")
         member.arguments += ["--listen-client-urls", URL]
         restart_and_expect(True, "with the flag")
