@@ -109,6 +109,23 @@ static void mark_put(struct api_call *c, struct kv_put *put)
     }
 }
 
+/* Whether the transaction succeeds only if the key does not exist. */
+static bool requires_absence(const struct kv_txn_spec *t, struct bytes key)
+{
+    for (size_t i = 0; i < t->compares_count; i++) {
+        const struct kv_compare *c = &t->compares[i];
+        const bool is_zero_if_absent = c->target == KV_COMPARE_VERSION ||
+                                       c->target == KV_COMPARE_CREATE ||
+                                       c->target == KV_COMPARE_MOD;
+        if (is_zero_if_absent && c->result == KV_COMPARE_EQUAL &&
+            c->number == 0 && c->keys.end.size == 0 &&
+            bytes_equal(c->keys.key, key)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Returns a copy of the transaction, with marked puts. */
 /* NOLINTNEXTLINE(misc-no-recursion): KV_TXN_DEPTH_MAX limits the depth */
 static struct kv_txn_spec mark_txn(struct api_call *c,
@@ -124,6 +141,11 @@ static struct kv_txn_spec mark_txn(struct api_call *c,
             struct kv_txn_spec *nested = arena_new(arena, 1, sizeof *nested);
             *nested = mark_txn(c, ops[i].txn);
             ops[i].txn = nested;
+        } else if (is_plain_put(&ops[i]) && i < t->success_count &&
+                   requires_absence(t, ops[i].put.key)) {
+            /* A new key has no record to protect, so it needs no comparison. */
+            ops[i].put.set_attrs = true;
+            ops[i].put.attrs = marked_attrs(arena, (struct fs_record){});
         } else if (is_plain_put(&ops[i])) {
             mark_put(c, &ops[i].put);
         }

@@ -160,3 +160,42 @@ TEST(identity, a_roles_put_keeps_a_mode_that_its_member_had_not_seen)
     call_fini(&c);
     rig_end(&r);
 }
+
+/* Otherwise each contender for a mutex would repeat its transaction whenever
+ * another one has created or deleted the key. */
+TEST(identity, a_roles_creation_needs_no_further_comparison)
+{
+    struct rig r;
+    uint8_t key[] = "a";
+    Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
+    Etcdserverpb__RequestOp op = ETCDSERVERPB__REQUEST_OP__INIT, *ops = &op;
+    Etcdserverpb__Compare compare = ETCDSERVERPB__COMPARE__INIT;
+    Etcdserverpb__Compare *compares = &compare;
+    Etcdserverpb__TxnRequest q = ETCDSERVERPB__TXN_REQUEST__INIT;
+    compare.key = put.key = (ProtobufCBinaryData){1, key}; /* version = 0 */
+    op.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT;
+    op.request_put = &put;
+    q.n_compare = q.n_success = 1;
+    q.compare = &compares;
+    q.success = &ops;
+    begin(&r);
+    struct kv_ops with_file = *r.kv.ops;
+    with_file.peek = peek_file;
+    r.kv.ops = &with_file;
+    struct grpc_call c = {.name = "web"};
+    call_ask(&c, "/etcdserverpb.KV/Txn", &q);
+
+    struct kv_call *call = rig_take(&r);
+    EXPECT(call != NULL);
+    struct kv_txn *txn = container_of(call, struct kv_txn, call);
+    struct fs_record record;
+    EXPECT_INT(txn->spec.success[0].type, KV_OP_PUT);
+    EXPECT(fs_record_read(txn->spec.success[0].put.attrs, &record));
+    EXPECT_INT(role_mark_of(&record), ROLE_MARK_KEY);
+    EXPECT_INT(record.given, 0);
+    txn->result = (struct kv_txn_result){.succeeded = false};
+    rig_done(&r, call, ST_OK);
+    EXPECT(c.finished);
+    call_fini(&c);
+    rig_end(&r);
+}
