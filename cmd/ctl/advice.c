@@ -8,6 +8,9 @@
 #include "lib/base/must.h"
 
 #define CLIENT_PORT_FIX "give the client port, which is 2379 by default"
+#define PRIVATE_PORT_FIX                                                       \
+    "if the server admits only root and its own user, use sudo, or start it "  \
+    "with --listen-client-urls http://localhost:2379"
 
 struct advice_context advice_context;
 
@@ -102,8 +105,14 @@ struct advice advice_for_connection(const struct advice_context *context,
         has(why, ": closed by the server") && !has(why, "https://");
     const bool is_tls =
         is_plain_closed || has(why, " TLS") || has(why, " certificate");
-    struct advice a = advice_of("", is_peer_port ? CLIENT_PORT_FIX
-                                    : is_tls     ? fix_for_tls(context, why)
+    /* See cmd/server/private_port.h. */
+    const bool may_be_private =
+        context->endpoints == ENDPOINTS_DEFAULT && geteuid() != 0 &&
+        (is_plain_closed || has(why, " admit only root") ||
+         has(why, "connection reset") || has(why, "broken pipe"));
+    struct advice a = advice_of("", is_peer_port     ? CLIENT_PORT_FIX
+                                    : may_be_private ? PRIVATE_PORT_FIX
+                                    : is_tls         ? fix_for_tls(context, why)
                                     : has(why, "cannot resolve")
                                         ? "check the host name"
                                         : fix_for_silence(context, is_refused));

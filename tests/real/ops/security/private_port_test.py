@@ -31,6 +31,13 @@ def ask_and_half_close(member):
         return client.recv(4096)
 
 
+def error_for_nobody(*words):
+    """Runs the program through a descriptor, because that user may be unable to reach its directory."""
+    with open(rig.keelfs(), "rb") as program:
+        return subprocess.run(["keelfs", *words], executable="/proc/self/fd/%d" % program.fileno(), user=65534,
+                              pass_fds=[program.fileno()], capture_output=True, text=True, timeout=30).stderr
+
+
 @test(needs=("curl",))
 def other_users_need_a_flag_or_authentication(base):
     rig.need_root("acting as another user")
@@ -51,6 +58,9 @@ def other_users_need_a_flag_or_authentication(base):
         expect_equal((is_answered(0), is_answered(65534)), (True, False), "a new server")
         tap.wait_until(lambda: "--listen-client-urls " + URL in member.output(), 10, "the refusal in the log")
         expect(ask_and_half_close(member).startswith(b"HTTP/1.1 200"), "root was refused after a half-close")
+        for words in (["get", "/key"], ["lock", "job", "--", "true"]):
+            said = error_for_nobody(*words)
+            expect("use sudo" in said and "cert issue" not in said, "the advice of %s: %s" % (words[0], said))
         restart_and_expect(False, "after a restart")
         member.arguments += ["--listen-client-urls", URL]
         restart_and_expect(True, "with the flag")
