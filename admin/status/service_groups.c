@@ -25,7 +25,7 @@ static const struct failure {
                 {"share_stalled", "cannot exchange changes", NULL},
                 {"share_paused", "has been paused for over an hour", NULL},
                 {"share_stale_mount", "has a container with an old file", NULL},
-                {"busy_file", "has a file that keeps changing", NULL},
+                {"busy_file", "has an unfinished file", NULL},
                 {"render_skips_keys", "skips keys", NULL},
                 {"elected_service_failed", "has failed", NULL},
                 {SERVICE_UNHEALTHY_CODE, "finds its service unhealthy", NULL},

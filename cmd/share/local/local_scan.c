@@ -178,7 +178,7 @@ static enum file_hold hold_of(const struct local_scan *s,
     return own > common ? own : common;
 }
 
-/* --- a full disk --- */
+/* --- a full disk or a power cut --- */
 
 /* Some filesystems refuse a write before their last block is used. */
 static bool is_disk_full(const char *path)
@@ -198,8 +198,19 @@ static void note_full_disks(struct local_scan *s)
     }
 }
 
-/* A program that gets ENOSPC leaves whole blocks, or none. Such a version stays
- * suspect after space is freed, until the file is written or touched again. */
+/* Whether the file was changed between the last recorded scan and the boot, so
+ * that the share has never synced that version. */
+static bool has_missed_sync(const struct ledger *l, size_t root,
+                            int64_t changed_ns)
+{
+    const bool has_joined = (l->joined & UINT32_C(1) << root) != 0;
+    return has_joined && changed_ns > l->newest_ns &&
+           changed_ns < clock_ns(CLOCK_REALTIME) - clock_ns(CLOCK_BOOTTIME);
+}
+
+/* A program that gets ENOSPC leaves whole blocks, or none, and so does a power
+ * cut. Such a version stays suspect until the file is written or touched again,
+ * also after space is freed. */
 static void note_cut(const struct local_scan *s, struct share_path *p,
                      const struct entry *now, int64_t changed_ns)
 {
@@ -208,10 +219,11 @@ static void note_cut(const struct local_scan *s, struct share_path *p,
     const bool has_whole_blocks =
         now->kind == ENTRY_FILE && now->size % BLOCK_MIN == 0;
     /* The disk may have filled up since the scan began. */
-    const bool is_suspect = is_new && has_whole_blocks &&
-                            !entry_equal(now, &p->base) &&
-                            (changed_ns <= s->full_ns[root] ||
-                             is_disk_full(side_root(&s->side, root)));
+    const bool is_suspect =
+        is_new && has_whole_blocks && !entry_equal(now, &p->base) &&
+        (changed_ns <= s->full_ns[root] ||
+         has_missed_sync(s->side.ledger, root, changed_ns) ||
+         is_disk_full(side_root(&s->side, root)));
     const bool is_known = changed_ns == p->cut_ns;
     p->cut_ns = is_suspect || is_known ? changed_ns : 0;
 }

@@ -134,8 +134,8 @@ struct share_path {
     struct own_writes own;
     struct identity identity;
     bool is_displaced;
-    /* The ctime of a version that a full disk may have cut short, or 0. It is
-     * stored. */
+    /* The ctime of a version that a full disk or a power cut may have cut
+     * short, or 0. It is stored. */
     int64_t cut_ns;
 
     /* What the last reading of each side has found. Of these, only a shared

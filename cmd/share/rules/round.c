@@ -250,7 +250,7 @@ static enum outcome load(struct round *r)
                                    .restarts =
                                        r->plan->restarts != RESTARTS_NOT,
                                    .may_abandon = !installs(r)};
-    if (!w->check(w)) {
+    if (!w->check(w, true)) {
         return OUTCOME_CHECK_FAILED;
     }
     w->memory.has_tried_environment =
@@ -416,7 +416,7 @@ static enum outcome load_earlier_files(struct round *r)
     struct share_world *w = r->world;
     struct load_request request = {.restarts = r->plan->restarts ==
                                                RESTARTS_FOR_ENVIRONMENT};
-    if (!w->check(w)) {
+    if (!w->check(w, r->decision->has_edits)) {
         return OUTCOME_CHECK_FAILED;
     }
     if (r->decision->has_edits) {

@@ -30,7 +30,8 @@ struct share_world {
     bool (*install)(struct share_world *w, struct steps *steps);
     bool (*commit)(struct share_world *w);
     bool (*take_back)(struct share_world *w);
-    bool (*check)(struct share_world *w);
+    /* It is no trial if the files have only been put back. */
+    bool (*check)(struct share_world *w, bool is_trial);
     /* Reloads the service and watches it. OUTCOME_NONE: it does not run. */
     enum outcome (*load)(struct share_world *w, struct load_request request);
 

@@ -67,8 +67,7 @@ void check_report(const struct share_settings *s, int status,
              strchr(s->check, '\n') != NULL ? " ..." : "");
 }
 
-static void keep_output(const struct share_settings *s,
-                        const struct buf *output)
+void check_keep_output(const struct share_settings *s, const struct buf *output)
 {
     char dir[PATH_MAX];
     (void)!file_write(share_run_dir(share_machine_root(), s->name, dir),
@@ -117,7 +116,7 @@ bool check_passes(const struct share_settings *s, void (*pause)(void *arg),
         (struct child_await){.output = &output, .pause = pause, .arg = arg});
     if (status != 0) {
         check_report(s, status, &output);
-        keep_output(s, &output);
+        check_keep_output(s, &output);
     }
     if (status != 0 && !does_count) {
         ctl_warn("that check from the table of services has never passed here, "
@@ -152,7 +151,7 @@ bool check_compile(const struct share_settings *s, void (*pause)(void *arg),
     quote_put(&text, buf_bytes(&output), QUOTE_LINES);
     (void)fputs(buf_text(&text), stderr);
     ctl_warn("cannot build the files %s of %s", s->compiled, s->roots[0].local);
-    keep_output(s, &output);
+    check_keep_output(s, &output);
     return false;
 }
 

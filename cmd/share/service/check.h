@@ -17,6 +17,9 @@ bool check_applies(const struct share_settings *s);
 int check_run(const struct share_settings *s, struct buf *output);
 void check_report(const struct share_settings *s, int status,
                   const struct buf *output);
+/* Writes SHARE_CHECK_OUTPUT, as each failed check does. */
+void check_keep_output(const struct share_settings *s,
+                       const struct buf *output);
 
 /* Returns true if the check passes within a minute, does not count, or does
  * not apply. It reports a failure. pause() is called while the check runs, and

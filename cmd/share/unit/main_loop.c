@@ -393,6 +393,7 @@ static enum round_result run_round(struct main_loop *loop)
     st = st == ST_OK ? neighbors_monitor_look(&loop->neighbors, r, &why) : st;
     announce(loop);
     r->failure = st;
+    r->has_lost_blob = false;
     if (st != ST_OK) {
         r->why = why;
         r->local.due_ns = 0;
@@ -448,9 +449,11 @@ static void publish_findings(struct runner *r, struct buf *findings)
     runner_publish(r);
 }
 
+/* After a lost blob, as from a power cut, the next round reads it again. */
 static bool is_stalled(const struct main_loop *loop)
 {
-    const bool may_pass = loop->runner->failure == ST_NO_LEADER;
+    const bool may_pass =
+        loop->runner->failure == ST_NO_LEADER || loop->runner->has_lost_blob;
     return loop->failing_ns != 0 &&
            (!may_pass || job_now_ns() - loop->failing_ns >= OUTAGE_NS);
 }

@@ -43,6 +43,7 @@ static bool succeeds(struct runner *r, enum status st, const struct fault *why)
     if (st != ST_OK && r->failure == ST_OK) {
         r->failure = st;
         r->why = *why;
+        r->has_lost_blob = r->records.blobs.has_lost_one;
     }
     return st == ST_OK;
 }
@@ -492,12 +493,20 @@ static void announce_trial(struct runner *r, bool restarts)
     runner_publish(r);
 }
 
-static bool check(struct share_world *w)
+static bool check(struct share_world *w, bool is_trial)
 {
     struct runner *r = runner_of(w);
+    scoped_buf output = {0};
     announce_trial(r, r->settings.restarts);
-    return check_compile(&r->settings, pause_briefly, r) &&
-           check_passes(&r->settings, pause_briefly, r);
+    /* Commands show why a trial has failed, so that output must stay. */
+    share_state_read(share_machine_root(), r->settings.name, SHARE_CHECK_OUTPUT,
+                     &output);
+    const bool passes = check_compile(&r->settings, pause_briefly, r) &&
+                        check_passes(&r->settings, pause_briefly, r);
+    if (!passes && !is_trial && output.size > 0) {
+        check_keep_output(&r->settings, &output);
+    }
+    return passes;
 }
 
 static bool has_changed(void *runner)

@@ -43,6 +43,7 @@ struct runner {
     /* The first failure of this round; ST_OK if there was none. */
     enum status failure;
     struct fault why;
+    bool has_lost_blob;       /* that is the cause of the failure */
     struct fault unpublished; /* why publishing has failed last, or "" */
 };
 

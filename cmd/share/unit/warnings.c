@@ -406,12 +406,13 @@ static void add_cut_files(struct phrases *p)
         add_with_paths(
             p, SHARE_BUSY_FILE,
             say(p,
-                "a full disk may have cut short %s of the shared service %s, "
-                "so that is neither shared nor replaced",
+                "a full disk or a power failure may have cut short %s of the "
+                "shared service %s, so that is neither shared nor replaced",
                 names, p->name),
             say(p,
-                "free some space, and write the file again, or touch it if it "
-                "is whole; to take the shared files: %s --reset",
+                "if the disk is full, free some space; write the file again, "
+                "or touch it if it is whole; to take the shared files: %s "
+                "--reset",
                 p->command));
     }
 }

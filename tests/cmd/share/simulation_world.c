@@ -307,7 +307,7 @@ void service_start(struct machine *m)
           m->service == SERVICE_RUNNING ? "running" : "down");
 }
 
-static bool check(struct share_world *w)
+static bool check(struct share_world *w, [[maybe_unused]] bool is_trial)
 {
     struct machine *m = machine_of(w);
     sleep_for(m, pick_ms(50));

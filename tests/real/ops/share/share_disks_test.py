@@ -6,6 +6,7 @@ import contextlib
 import os
 import shutil
 import subprocess
+import time
 
 from harness import rig, tap
 from harness.calls import put, read
@@ -184,7 +185,7 @@ def the_first_edit_on_overlayfs_is_in_no_other_directory(base):
             expect_equal(contents(share.source), {"conf": b"1"}, "the shared files")
 
 
-# --- a full disk ---
+# --- a full disk or a power cut ---
 
 @test(limit=90, needs=["mount"])
 def a_file_that_a_full_disk_has_cut_short_is_not_an_edit(base):
@@ -206,6 +207,39 @@ def a_file_that_a_full_disk_has_cut_short_is_not_an_edit(base):
             os.utime(app + "/new")
             share.settle()
             expect_equal(contents(share.source), {"conf": whole, "new": b""}, "the shared files")
+
+
+@test(limit=90)
+def a_file_that_a_power_cut_has_emptied_before_its_sync_is_not_an_edit(base):
+    app, before = base + "/etc/app", {"conf": b"0\n", "other": b"0\n", "flag": b""}
+    fill(app, **before)
+    with sharing(base, app) as share:
+        share.kill()
+        fill(app, conf=b"", new=b"", other=b"1\n")  # as ext4 leaves files whose data was not yet written
+        time.sleep(1.1)  # the offset below has whole seconds
+        share.wrap = "unshare", "--time", "--fork", "--boottime=-%d" % time.clock_gettime(time.CLOCK_BOOTTIME)
+        share.spawn()
+        share.settle("busy_file")
+        expect_equal(contents(share.source), {**before, "other": b"1\n"}, "the shared files after the boot")
+        fill(app, conf=b"1\n", later=b"")
+        os.utime(app + "/new")
+        share.settle()
+        expect_equal(contents(share.source), contents(app), "the shared files")
+
+
+@test(limit=90)
+def a_command_succeeds_although_a_power_cut_has_lost_the_blobs(base):
+    app = base + "/etc/app"
+    fill(app, conf=b"0\n")
+    with sharing(base, app) as share:
+        share.kill()
+        fill(app, conf=b"mine\n")
+        fill(share.source, conf=b"theirs\n")
+        share.spawn()
+        share.settle("share_conflict")
+        shutil.rmtree(share.records + "/blobs")
+        fill(share.records + "/blobs")
+        expect_equal((share.order("publish"), contents(share.source)), ([], {"conf": b"mine\n"}), "the result")
 
 
 # --- writers that the kernel does not show ---

@@ -401,6 +401,18 @@ def a_missing_source_returns_only_with_files_that_pass_the_check(base):
 
 
 @test(limit=90)
+def a_failed_reset_shows_why_the_shared_files_fail(base):
+    with sharing(base, {"conf": b"0\n", "key": b"0\n", "other": b"0\n"}, IGNORE="key",
+                 CHECK='cd "$DIRECTORY" && cat conf >/dev/null && cat key') as share:
+        with stopped(share):
+            os.unlink(share.directory + "/conf")
+            os.unlink(share.directory + "/key")
+        share.settle("share_held_back")
+        expect_equal(share.order("reset"), ["share_held_back"], "the problems without the machine's own key")
+        expect_equal(read(share.run_dir + "/check-output"), b"cat: key: No such file or directory\n", "the check's output")
+
+
+@test(limit=90)
 def a_machine_that_has_left_keeps_its_files_if_the_cluster_was_replaced(base):
     def leave():
         share.kill()
