@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "cmd/ctl/message.h"
@@ -53,47 +54,6 @@ static struct entry joined_version(const struct runner *r,
                                                  : joined.own.planned.on_disk;
 }
 
-/* A file that only the cluster has replaces nothing, so the list suffices. */
-static void print_replaced(struct runner *r, uint32_t roots)
-{
-    size_t count = 0;
-    ledger_each(p, &r->world.ledger)
-    {
-        if (join_difference(r, p, roots) != NULL &&
-            entry_has_contents(&p->local) && ++count <= LISTED_MAX) {
-            const struct entry joined = joined_version(r, p);
-            differences_print(r, p->key, &p->local, &joined, true);
-        }
-    }
-}
-
-size_t differences_list(struct runner *r, size_t root)
-{
-    struct ledger *l = &r->world.ledger;
-    const uint32_t bit = UINT32_C(1) << root;
-    size_t count = 0;
-    paths_observe(l);
-    print_replaced(r, bit);
-    ledger_each(p, l)
-    {
-        const char *how = join_difference(r, p, bit);
-        if (how != NULL && count == 0) {
-            (void)printf("These local files differ from %s:\n",
-                         l->roots[root].source);
-        }
-        if (how != NULL && ++count <= LISTED_MAX) {
-            scoped_buf path = {0}, shown = {0};
-            ledger_put_path(l, p->key, false, &path);
-            quote_put(&shown, buf_bytes(&path), QUOTE_LINE);
-            (void)printf("  %s (%s)\n", buf_text(&shown), how);
-        }
-    }
-    if (count > LISTED_MAX) {
-        (void)printf("  and %zu more\n", count - LISTED_MAX);
-    }
-    return count;
-}
-
 /* Compares the disk with the last shared versions that the ledger knows. */
 static enum status read_offline(struct runner *r, struct fault *reterr)
 {
@@ -141,6 +101,7 @@ void differences_name_edits(const struct share_settings *s, uint32_t roots)
 struct shown {
     struct diff_file file;
     struct buf name, owner, contents;
+    bool is_unattended;
 };
 
 static void shown_fini(struct shown *s)
@@ -155,10 +116,26 @@ static bool is_closed(const struct entry *e)
     return e->kind == ENTRY_DIRECTORY && (e->mode & S_IXOTH) == 0;
 }
 
+/* A key of mode 644 is private in /etc/ssl/private, even if only the key is
+ * shared. */
+static bool is_below_closed_directory(const char *root)
+{
+    bool is = false;
+    for (const char *slash = root; (slash = strchr(slash + 1, '/')) != NULL;) {
+        scoped_buf above = {0};
+        struct stat found;
+        buf_printf(&above, "%.*s", (int)(slash - root), root);
+        is |= stat(buf_text(&above), &found) != 0 ||
+              (found.st_mode & S_IXOTH) == 0;
+    }
+    return is;
+}
+
 /* A diff also shows versions from directories that this machine lacks. */
 static bool is_hidden(struct ledger *l, const struct share_path *p)
 {
-    bool is = !path_is_public(l, p);
+    bool is = !path_is_public(l, p) ||
+              is_below_closed_directory(l->roots[key_root(p->key)].local);
     while (!is && (p = ledger_parent(l, p)) != NULL) {
         is = is_closed(&p->shared) || is_closed(&p->tried);
     }
@@ -187,27 +164,76 @@ static const struct diff_file *show(struct runner *r, const char *key,
                             : buf_bytes(&s->contents),
         .is_binary =
             is_lost || strlen(buf_text(&s->contents)) != s->contents.size};
-    /* Without a terminal, the output may go to a log. */
     struct ledger *l = &r->world.ledger;
     const bool is_private =
         (e->kind == ENTRY_FILE && (e->mode & S_IROTH) == 0) ||
         is_hidden(l, ledger_get(l, key));
-    s->file.is_secret = is_private && !isatty(STDOUT_FILENO);
+    /* A script under `ssh -t` has a terminal too. */
+    const bool may_be_logged = s->is_unattended || !isatty(STDOUT_FILENO);
+    s->file.is_secret = is_private && may_be_logged;
     s->file.contents.data = is_lost ? e->hash : s->contents.data;
     (void)snprintf(s->file.label, sizeof s->file.label, "%s",
                    is_shared ? "in the cluster" : "on this machine");
     return e->kind != ENTRY_NONE ? &s->file : NULL;
 }
 
-void differences_print(struct runner *r, const char *key,
-                       const struct entry *from, const struct entry *to,
-                       bool is_to_shared)
+static void print_change(struct runner *r, const char *key,
+                         const struct entry *from, const struct entry *to,
+                         bool is_to_shared, bool is_unattended)
 {
-    struct shown old = {0}, now = {0};
+    struct shown old = {.is_unattended = is_unattended}, now = old;
     diff_print(show(r, key, from, !is_to_shared, &old),
                show(r, key, to, is_to_shared, &now));
     shown_fini(&old);
     shown_fini(&now);
+}
+
+void differences_print(struct runner *r, const char *key,
+                       const struct entry *from, const struct entry *to,
+                       bool is_to_shared)
+{
+    print_change(r, key, from, to, is_to_shared, false);
+}
+
+/* A file that only the cluster has replaces nothing, so the list suffices. */
+static void print_replaced(struct runner *r, uint32_t roots, bool is_unattended)
+{
+    size_t count = 0;
+    ledger_each(p, &r->world.ledger)
+    {
+        if (join_difference(r, p, roots) != NULL &&
+            entry_has_contents(&p->local) && ++count <= LISTED_MAX) {
+            const struct entry joined = joined_version(r, p);
+            print_change(r, p->key, &p->local, &joined, true, is_unattended);
+        }
+    }
+}
+
+size_t differences_list(struct runner *r, size_t root, bool is_unattended)
+{
+    struct ledger *l = &r->world.ledger;
+    const uint32_t bit = UINT32_C(1) << root;
+    size_t count = 0;
+    paths_observe(l);
+    print_replaced(r, bit, is_unattended);
+    ledger_each(p, l)
+    {
+        const char *how = join_difference(r, p, bit);
+        if (how != NULL && count == 0) {
+            (void)printf("These local files differ from %s:\n",
+                         l->roots[root].source);
+        }
+        if (how != NULL && ++count <= LISTED_MAX) {
+            scoped_buf path = {0}, shown = {0};
+            ledger_put_path(l, p->key, false, &path);
+            quote_put(&shown, buf_bytes(&path), QUOTE_LINE);
+            (void)printf("  %s (%s)\n", buf_text(&shown), how);
+        }
+    }
+    if (count > LISTED_MAX) {
+        (void)printf("  and %zu more\n", count - LISTED_MAX);
+    }
+    return count;
 }
 
 static bool name_address(const struct interface_address *a, struct shown *old,
@@ -231,7 +257,8 @@ static bool name_address(const struct interface_address *a, struct shown *old,
     return true;
 }
 
-bool differences_name_addresses(struct runner *r, uint32_t roots)
+bool differences_name_addresses(struct runner *r, uint32_t roots,
+                                bool is_unattended)
 {
     struct interface_address *all;
     const size_t count = interfaces_list(&all);
@@ -242,7 +269,7 @@ bool differences_name_addresses(struct runner *r, uint32_t roots)
             join_difference(r, p, roots) == NULL) {
             continue;
         }
-        struct shown old = {0}, now = {0};
+        struct shown old = {.is_unattended = is_unattended}, now = old;
         const struct entry joined = joined_version(r, p);
         (void)show(r, p->key, &p->local, false, &old);
         (void)show(r, p->key, &joined, true, &now);

@@ -314,7 +314,8 @@ static void guard_own_address(struct share_plan *p, const struct args *a)
         "includes, and leave that file out with --ignore, or keep it outside "
         "the shared paths (see \"A machine's "
         "own files\" in SERVICES.md)";
-    if (!differences_name_addresses(&p->runner, p->joins)) {
+    if (!differences_name_addresses(&p->runner, p->joins,
+                                    args_bool(a, "yes"))) {
         return;
     }
     if (args_bool(a, "yes")) {
@@ -332,7 +333,9 @@ static void ask_about_differences(struct share_plan *p, const struct args *a)
     const struct ledger *l = &p->runner.world.ledger;
     for (size_t i = 0; i < l->roots_count; i++) {
         p->differences +=
-            (p->joins >> i & 1) != 0 ? differences_list(&p->runner, i) : 0;
+            (p->joins >> i & 1) != 0
+                ? differences_list(&p->runner, i, args_bool(a, "yes"))
+                : 0;
     }
     if (p->differences > 0) {
         (void)printf("They are saved before they are replaced. To keep one as "
