@@ -14,7 +14,6 @@
 #include "cmd/share/local/roots.h"
 #include "cmd/share/survey/service_survey.h"
 #include "lib/base/path.h"
-#include "lib/base/safe_path.h"
 #include "lib/base/text.h"
 
 struct choices {
@@ -497,12 +496,6 @@ static void choose_for_path(struct choices *c)
     scoped_buf argument = {0}, patterns = {0};
     struct share_plan *p = c->plan;
     const char *path = share_name_put_argument(c->name, &argument);
-    if (strcmp(safe_path_last(path), ".ssh") == 0) {
-        ctl_fail(CTL_ERROR,
-                 "cannot share %s, because it is the place for private keys: "
-                 "share %s/authorized_keys",
-                 path, path);
-    }
     p->existed = existing_find(&p->arena, c->name, &c->units) != NULL;
     load_share(c, c->name);
     if (!p->existed) {

@@ -11,9 +11,11 @@
 #include "cmd/share/command/existing.h"
 #include "cmd/share/local/pause_file.h"
 #include "cmd/share/local/roots.h"
+#include "cmd/share/rules/path_rules.h"
 #include "cmd/share/unit/owners_monitor.h"
 #include "lib/base/path.h"
 #include "lib/base/quote.h"
+#include "lib/base/safe_path.h"
 #include "lib/base/text.h"
 
 #define MOUNT_WAIT_S 10
@@ -234,6 +236,48 @@ static void sort_roots(struct share_plan *p)
     }
 }
 
+static void refuse_ssh_directory(const char *path, bool is_root)
+{
+    if (strcmp(safe_path_last(path), ".ssh") == 0) {
+        ctl_fail(CTL_ERROR,
+                 "cannot share %s, because it is the place for private keys: "
+                 "%s",
+                 path,
+                 is_root ? "share only its file authorized_keys"
+                         : "leave it out with --ignore .ssh");
+    }
+}
+
+/* A first copy would publish a home's private keys, and a join would replace
+ * them. A service may need its keys on all machines. */
+static void guard_private_keys(struct share_plan *p)
+{
+    struct ledger *l = &p->runner.world.ledger;
+    const uint32_t new_roots = p->seeds | p->joins;
+    if (p->settings.has_service) {
+        return;
+    }
+    for (size_t i = 0; i < l->roots_count; i++) {
+        if ((new_roots >> i & 1) != 0) {
+            refuse_ssh_directory(p->settings.roots[i].local, true);
+            refuse_ssh_directory(l->roots[i].local, true);
+        }
+    }
+    paths_observe(l);
+    ledger_each(path, l)
+    {
+        const bool is_directory = path->local.kind == ENTRY_DIRECTORY ||
+                                  path->shared.kind == ENTRY_DIRECTORY;
+        if ((new_roots >> key_root(path->key) & 1) != 0 && is_directory &&
+            path->state != PATH_OWN) {
+            scoped_buf name = {0}, shown = {0};
+            ledger_put_path(l, path->key, false, &name);
+            quote_put(&shown, buf_bytes(&name), QUOTE_LINE);
+            refuse_ssh_directory(buf_text(&shown), false);
+        }
+    }
+}
+
 /* --- owners --- */
 
 static void choose_owners(struct share_plan *p, const struct args *a)
@@ -361,6 +405,7 @@ void share_plan_make(struct share_plan *p, const struct args *a,
     describe(p);
     read_sides(p);
     sort_roots(p);
+    guard_private_keys(p);
     if ((p->seeds | p->joins) != 0 && pause_file_exists(&p->runner.records)) {
         ctl_fail(CTL_ERROR,
                  "%s is paused: first end that with --publish or --reset",
