@@ -166,6 +166,17 @@ def each_machine_builds_the_maps_of_postfix(s, n1, n2):
 
 
 @scenario("postfix", machines=2)
+def a_map_has_the_owner_group_and_mode_of_its_source(s, n1, n2):
+    add_map(n1)
+    n1.must(f"chown postfix:mail {VIRTUAL} {VIRTUAL}.db; chmod 640 {VIRTUAL} {VIRTUAL}.db")
+    s.share()
+    n1.must(f"echo info bob >{VIRTUAL}")
+    expect_alias(s, "bob")
+    for m in s.all:
+        expect_equal(m.must(f"stat -c '%U:%G %a' {VIRTUAL}.db").strip(), "postfix:mail 640", "the map on " + m.name)
+
+
+@scenario("postfix", machines=2)
 def maps_that_an_earlier_release_has_shared_become_local(s, n1, n2):
     drop_in = "/run/systemd/system/keelfs-share@postfix.service.d"
     add_map(n1)
