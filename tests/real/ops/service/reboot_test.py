@@ -311,6 +311,19 @@ def a_failed_shared_service_stops_the_reboot_and_keeps_the_turn(base):
 
 
 @with_machines
+def a_paused_share_stops_the_reboot(base):
+    reboots = RollingReboot(base, 1)
+    n1, = reboots.fleet
+    configure(n1, "ALLOW_OUTAGE=yes")
+    n1.put("/etc/app/conf", "good\n")
+    n1.run("keelfs share /etc/app && keelfs share /etc/app --pause && echo half >/etc/app/conf")
+    n1.run(REQUEST)
+    reports(n1, "waiting: a share is paused")
+    n1.run("keelfs share /etc/app --reset --yes")
+    reboots.expect_off(n1)
+
+
+@with_machines
 def only_a_local_request_causes_a_reboot_and_only_in_the_window(base):
     reboots = RollingReboot(base, 1)
     n1, = reboots.fleet
