@@ -75,17 +75,31 @@ static void look_at_other_definitions(const struct args *a,
 
 /* --- flags --- */
 
+/* One test machine's --no-trial must not end the trials of later machines. And
+ * a reload in place of a restart may be safe only with the check. */
+static bool needs_confirmation(const struct adoption *o,
+                               const struct recorded_setting *r,
+                               const char *value)
+{
+    const bool is_off = strcmp(value, "no") == 0;
+    const bool ends_trials = is_off && strcmp(r->variable, "TRIAL") == 0;
+    const bool relies_on_check =
+        is_off && strcmp(r->variable, "RESTART") == 0 &&
+        !fields_has(&o->offered_variables, "CHECK", "");
+    return r->kind == SETTING_COMMAND || ends_trials || relies_on_check;
+}
+
 static void sort_settings(struct adoption *o)
 {
     for (const struct recorded_setting *r = recorded_settings;
          r->variable != NULL; r++) {
         const char *value = recorded_value(r, &o->definition->settings);
-        const bool is_command = r->kind == SETTING_COMMAND;
         const bool applies =
             !o->settings->has_service || strcmp(r->variable, "RELOAD") != 0;
         if (value != NULL && applies && !args_given(o->args, r->flag)) {
-            rebuild_put_flag(is_command ? &o->offered : &o->taken, r, value);
-            fields_set(is_command ? &o->offered_variables : o->variables,
+            const bool is_offered = needs_confirmation(o, r, value);
+            rebuild_put_flag(is_offered ? &o->offered : &o->taken, r, value);
+            fields_set(is_offered ? &o->offered_variables : o->variables,
                        r->variable, value);
         }
     }
