@@ -86,12 +86,11 @@ static int open_file(const char *mount, const char *key, int flags)
     int at = open(mount, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     while (at >= 0 && rest != NULL) {
         const char *name = strsep(&rest, "/");
-        if (rest != NULL && (flags & O_CREAT) != 0) {
-            (void)mkdirat(at, name, 0700); /* the open reports a failure */
-        }
+        const bool creates = rest != NULL && (flags & O_CREAT) != 0;
+        const int refusal = creates && mkdirat(at, name, 0700) != 0 ? errno : 0;
         const int how = rest != NULL ? O_RDONLY | O_DIRECTORY : flags;
         const int next = openat(at, name, how | O_NOFOLLOW | O_CLOEXEC, 0600);
-        const int error = errno;
+        const int error = errno == ENOENT && refusal != 0 ? refusal : errno;
         (void)close(at);
         at = next;
         errno = error;
