@@ -33,6 +33,40 @@ def a_path_is_tried_by_its_check_and_its_reload(_):
 
 
 @test(limit=400)
+def private_files_stay_out_of_logs_and_homes_keep_their_keys(_):
+    with cluster(2, share=None) as (n1, n2):
+        for m in n1, n2:
+            m.say("mkdir -p -m 700 /srv/closed && mkdir -p /srv/open /srv/home/.ssh && touch /srv/home/.ssh/id")
+            m.say("echo secret-$(hostname) | tee /srv/closed/key >/srv/open/key && chmod 600 /srv/open/key")
+            m.say("echo public-$(hostname) >/srv/open/conf")
+        n1.say("keelfs share /srv/closed/key && keelfs share /srv/open")
+        log = n2.must("keelfs share /srv/closed/key --yes 2>&1; script -qec 'keelfs share /srv/open --yes' /dev/null")
+        expect("public-n1" in log and "secret-" not in log, log)
+        n1.refuses("keelfs share /srv/home", "--ignore .ssh")
+        n1.refuses("keelfs share /srv/open --directory /srv/home/.ssh", "private keys")
+        n1.must("keelfs share /srv/home --ignore .ssh && test ! -e /cluster/srv/home/.ssh")
+
+
+@test(limit=400)
+def a_script_takes_no_flag_that_weakens_its_trials(_):
+    with cluster(2, share=None) as (n1, n2):
+        n1.say("keelfs share app --no-trial --check true --restart=false --ignore '*.tmp'")
+        printed = n2.must("keelfs share app --yes 2>&1")
+        expect("--no-trial" in printed and "restarts the service on one machine at a time" in printed, printed)
+        n2.must("keelfs share 2>/dev/null | grep -F '*.tmp'")
+
+
+@test(limit=400)
+def a_read_only_machine_joins_a_share_without_a_definition_in_silence(_):
+    with cluster(2, share=None) as (n1, n2):
+        n1.say("keelfs share app && rm -r /cluster/keelfs-shares")
+        n2.say("mount -i -o remount,bind,ro /cluster")
+        n2.eventually("test ! -e /cluster/keelfs-shares")
+        printed = n2.must("keelfs share app --yes 2>&1")
+        expect("later machines" not in printed, printed)
+
+
+@test(limit=400)
 def the_printed_commands_rebuild_a_machine(_):
     with cluster(2, share=None) as (n1, n2):
         for m in n1, n2:
