@@ -713,6 +713,22 @@ TEST(part, of_a_new_file_that_is_too_large_is_not_stored)
     end();
 }
 
+/* Whole lines count as a log otherwise, and `cp` can write such blocks. */
+TEST(part, of_lines_that_are_too_many_replaces_nothing)
+{
+    rig_begin(&r, "");
+    r.kv.status.request_bytes_max = 1000;
+    (void)fake_put(&r.kv, "/k", "old");
+    node = rig_walk(&r, "k");
+    EXPECT_INT(rig_open(&r, node, O_WRONLY | O_TRUNC, &handle), 0);
+    EXPECT_INT(rig_write(&r, node, handle, 0, "a line\n", 0), 0);
+    EXPECT_INT(rig_write(&r, node, handle, 5000, "end\n", 0), EFBIG);
+    rig_pass(&r, 20000);
+    EXPECT_INT(rig_flush(&r, node, handle), EFBIG);
+    EXPECT_TEXT(rig_value(&r, "/k"), "old");
+    end();
+}
+
 TEST(part, of_who_was_killed)
 {
     static const struct {
