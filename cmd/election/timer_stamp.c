@@ -33,14 +33,26 @@ static void restart_timer(const struct timer_stamp *s, const char *path)
     }
 }
 
+/* A refusal is final for this term; other failures are tried again. */
+static bool succeeds(struct timer_stamp *s, struct bytes key, enum status st)
+{
+    if (st == ST_DENIED) {
+        ctl_warn("%s will not make up a missed run: this machine's user may "
+                 "not read and write '%.*s'",
+                 s->timer, (int)key.size, (const char *)key.data);
+        s->state = STAMP_DENIED;
+    }
+    return st == ST_OK;
+}
+
 static bool fetch(struct timer_stamp *s, struct service *cluster,
                   struct bytes key)
 {
     scoped_arena arena = {0};
     struct response found;
     uint64_t ns;
-    if (service_read(cluster, (struct kv_range_spec){.keys.key = key}, &arena,
-                     &found, NULL) != ST_OK) {
+    const struct kv_range_spec range = {.keys.key = key};
+    if (!succeeds(s, key, service_read(cluster, range, &arena, &found, NULL))) {
         return false;
     }
     const bool is_stored = found.count == 1 && text_number(found.items[0].value,
@@ -59,7 +71,7 @@ static void store(struct timer_stamp *s, struct service *cluster,
     const struct kv_op put = {.type = KV_OP_PUT,
                               .put = {.key = key, .value = buf_bytes(&value)}};
     const struct kv_txn_spec txn = {.success = &put, .success_count = 1};
-    if (service_write(cluster, txn, &arena, &unused, NULL) == ST_OK) {
+    if (succeeds(s, key, service_write(cluster, txn, &arena, &unused, NULL))) {
         s->stored_ns = ns;
     }
 }

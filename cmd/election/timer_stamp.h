@@ -12,13 +12,13 @@
 
 struct timer_stamp {
     const char *timer; /* the unit's name; NULL if there is no such timer */
-    enum { STAMP_UNREAD, STAMP_FOLLOWED } state;
+    enum { STAMP_UNREAD, STAMP_FOLLOWED, STAMP_DENIED } state;
     int64_t stored_ns; /* the Unix time in the cluster's copy, or 0 */
 };
 
 /* Call this from the beginning of a term to its end. A request that fails is
- * repeated in the next call. `has_run` says that the service has started in
- * this term, which is too late to make up a run. */
+ * repeated in the next call, unless it was denied. `has_run` says that the
+ * service has started in this term, which is too late to make up a run. */
 void timer_stamp_sync(struct timer_stamp *s, const struct elected_unit *u,
                       struct service *cluster, bool has_run);
 
