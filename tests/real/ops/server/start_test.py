@@ -280,8 +280,12 @@ def root_keeps_the_rights_that_it_needs(base):
     try:
         node.start()
         for thread in os.listdir("/proc/%d/task" % node.pid):
-            with open("/proc/%d/task/%s/status" % (node.pid, thread)) as f:
-                has = dict(line.split(":\t", 1) for line in f.read().splitlines())
+            try:
+                with open("/proc/%d/task/%s/status" % (node.pid, thread)) as f:
+                    has = dict(line.split(":\t", 1) for line in f.read().splitlines())
+            except (FileNotFoundError, ProcessLookupError):
+                expect(int(thread) != node.pid, "the server has ended")
+                continue  # a thread of the start has ended meanwhile
             for name in ("CapPrm", "CapEff", "CapBnd"):
                 expect_equal(int(has[name], 16), wanted, "%s of thread '%s'" % (name, has["Name"]))
         calls.put(node.mounts[0] + "/f", b"v")
