@@ -5,9 +5,11 @@
 import contextlib
 import fcntl
 import os
+import shutil
 import signal
 import subprocess
 import sys
+import time
 
 from harness import calls, cluster, handover, rig, tap
 from harness.lock_holders import CabledMounts, Holder, ctl, is_free, take
@@ -150,8 +152,9 @@ def a_pause_outlasts_a_restart_and_the_next_mount_ends_what_a_dead_one_has_pause
         tap.wait_until(lambda: not groups(), 20, "the removal of the frozen cgroups")
 
 
-@test(limit=180, needs=(*NEEDS, "ip", "nft"))
-def a_reload_in_a_pause_costs_a_job_its_lock_only_if_another_has_had_it(base):
+@contextlib.contextmanager
+def wired_cluster(base):
+    """Yields a network, and three members in it that are not started yet."""
     rig.need_root("for network namespaces")
     with contextlib.closing(Wires(3)) as net:
         group = cluster.Cluster(base, options=cluster.PATIENT, wrap={n: net.wrap(n) for n in (1, 2, 3)})
@@ -160,23 +163,61 @@ def a_reload_in_a_pause_costs_a_job_its_lock_only_if_another_has_had_it(base):
             m.serve_clients("http://%s:2379" % net.address(n))
             m.arguments += ["--initial-cluster", peers, "--listen-peer-urls=http://%s:2380" % net.address(n),
                             "--initial-advertise-peer-urls=http://%s:2380" % net.address(n)]
-        with group:
-            leader, (cut, _) = group.followers()
-            unwanted, wanted = (Holder(base, cut.root + name) for name in ("/unwanted", "/wanted"))
-            number = group.members.index(cut) + 1
-            for n in (1, 2, 3):
-                net.filter(n, [net.from_node(other) for other in (1, 2, 3) if (n == number) != (other == number)])
-            take(leader.root + "/wanted")
-            tap.wait_until(lambda: not ctl(leader, "lease", "list").splitlines()[1:], 60, "the end of the leases", pause=0.5)
-            wanted.is_paused_by_now()
-            steps = wanted.steps()
-            for _ in range(2):
-                handover.hand_over(cut)
+        yield net, group
+
+
+def cut_off(net, number):
+    for n in (1, 2, 3):
+        net.filter(n, [net.from_node(other) for other in (1, 2, 3) if (n == number) != (other == number)])
+
+
+def await_expiry(member):
+    tap.wait_until(lambda: not ctl(member, "lease", "list").splitlines()[1:], 60, "the end of the leases", pause=0.5)
+
+
+@test(limit=180, needs=(*NEEDS, "ip", "nft"))
+def a_reload_in_a_pause_costs_a_job_its_lock_only_if_another_has_had_it(base):
+    with wired_cluster(base) as (net, group), group:
+        leader, (cut, _) = group.followers()
+        unwanted, wanted = (Holder(base, cut.root + name) for name in ("/unwanted", "/wanted"))
+        cut_off(net, group.members.index(cut) + 1)
+        take(leader.root + "/wanted")
+        await_expiry(leader)
+        wanted.is_paused_by_now()
+        steps = wanted.steps()
+        for _ in range(2):
+            handover.hand_over(cut)
+        net.heal()
+        wanted.is_killed(steps)
+        unwanted.works()
+        expect(not is_free(leader.root + "/unwanted"), "the lock was not taken again")
+        unwanted.finishes()
+
+
+@test(limit=180, needs=(*NEEDS, "ip", "nft"))
+def a_job_continues_if_its_outage_ends_in_the_middle_of_a_restart(base):
+    with wired_cluster(base) as (net, group):
+        other, _, cut = group.members
+        cut.wrap = (shutil.which(cut.wrap[0]), *cut.wrap[1:])  # a Service searches no PATH
+        with contextlib.closing(group), Service(cut) as service:
+            group.start()
+            service.wait_until_stored()
+            holder = Holder(base, cut.root + "/lock")
+            cut_off(net, 3)
+            take(other.root + "/elected")  # the others have a leader
+            await_expiry(other)
+            holder.is_paused_by_now()
+            steps = holder.steps()
+            service.reload()
+            service.end(signal.SIGTERM)
             net.heal()
-            wanted.is_killed(steps)
-            unwanted.works()
-            expect(not is_free(leader.root + "/unwanted"), "the lock was not taken again")
-            unwanted.finishes()
+            time.sleep(5)  # the lock keeper learns of the expiry, and shows no sign of it
+            expect("killed process" not in cut.output(), "the lock keeper has ended the job")
+            expect_equal(holder.steps(), steps)
+            cut.start()
+            holder.works()
+            expect(not is_free(other.root + "/lock"), "the lock was not taken again")
+            holder.finishes()
 
 
 @test(limit=120, needs=("flock", "unshare"))
