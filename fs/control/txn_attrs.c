@@ -55,8 +55,10 @@ static bool is_pinned(struct fs *fs, const struct txn_text *t, struct bytes key,
  * the marks for owners and for the keys of roles, as from mkdir. */
 static enum status complete_directory(struct fs *fs, const struct txn_text *t,
                                       struct bytes key, struct fs_record *r,
-                                      struct buf *mark, struct fault *reterr)
+                                      struct buf *xattrs, struct buf *mark,
+                                      struct fault *reterr)
 {
+    const struct bytes given = r->xattrs;
     struct kv_item item;
     struct fs_record old = {};
     bool exists;
@@ -75,6 +77,12 @@ static enum status complete_directory(struct fs *fs, const struct txn_text *t,
     } else {
         r->xattrs = fs_owners_inherited(fs, key);
     }
+    fs_xattrs_change(r->xattrs, given, xattrs);
+    r->xattrs = buf_bytes(xattrs);
+    if (fs_xattrs_size(r->xattrs) > FS_XATTRS_MAX) {
+        return fault_set(reterr, ST_INVALID,
+                         "the directory has no room for that --xattr");
+    }
     if (!had_mode) {
         fs_role_mark_directory(fs, key, r, mark);
     }
@@ -85,12 +93,12 @@ static enum status complete_put(struct fs *fs, struct txn_text *t,
                                 struct kv_put *put, struct fs_record *r,
                                 struct fault *reterr)
 {
-    scoped_buf encoded = {0}, mark = {0};
+    scoped_buf encoded = {0}, xattrs = {0}, mark = {0};
     const bool is_directory = fs_key_is_marker(put->key);
     const bool is_ordinary = r->kind == 0 && r->xattrs.size == 0;
-    if (is_directory && (!is_ordinary || put->value.size > 0)) {
+    if (is_directory && (r->kind != 0 || put->value.size > 0)) {
         return fault_set(reterr, ST_INVALID,
-                         "a directory takes no value, --symlink or --xattr");
+                         "a directory takes no value or --symlink");
     }
     if (!is_directory && put->ignore_value) {
         return fault_set(reterr, ST_INVALID, "a file's --mode needs a value");
@@ -101,8 +109,9 @@ static enum status complete_put(struct fs *fs, struct txn_text *t,
     }
     fs_owners_store(fs, put->key, r);
     const enum status st =
-        is_directory ? complete_directory(fs, t, put->key, r, &mark, reterr)
-                     : ST_OK;
+        is_directory
+            ? complete_directory(fs, t, put->key, r, &xattrs, &mark, reterr)
+            : ST_OK;
     fs_record_write(r, &encoded);
     put->attrs = arena_copy(&t->arena, buf_bytes(&encoded));
     return st;

@@ -386,25 +386,39 @@ static enum status read_get(struct txn_text *t, const struct op_line *l,
     return st == ST_OK ? note_stat(t, l, r, reterr) : st;
 }
 
-/* Parses NAME=HEX. The mount gives the names in user.keelfs. a meaning. */
-static bool read_xattr(const char *text, struct buf *to)
+enum { PUT_XATTRS_MAX = 16 };
+
+/* Parses NAME=HEX into the set, and returns what follows it, or NULL. The mount
+ * gives the names in user.keelfs. a meaning. */
+static const char *read_xattr(const char *text, struct buf *set)
 {
-    scoped_buf value = {0};
+    scoped_buf value = {0}, change = {0}, old = *set;
     const struct bytes name = {(const uint8_t *)text, strcspn(text, "=")};
+    const char *at = text + name.size + 1;
     bool is_valid = text[name.size] == '=' && name.size <= XATTR_NAME_MAX &&
                     name.size > strlen("user.") &&
                     bytes_starts_with(name, bytes_of("user.")) &&
                     !bytes_starts_with(name, bytes_of("user.keelfs."));
-    for (const char *at = text + name.size + 1; is_valid && *at != '\0';
-         at += 2) {
+    for (; is_valid && *at != '\0' && *at != ','; at += 2) {
         uint64_t byte = 0;
         is_valid = text_number((struct bytes){(const uint8_t *)at, 2}, 16,
                                UINT8_MAX, &byte);
         buf_append_byte(&value, (uint8_t)byte);
     }
+    *set = (struct buf){0};
     fs_xattrs_add(&(struct fs_xattr){.name = name, .value = buf_bytes(&value)},
-                  to);
-    return is_valid && fs_xattrs_size(buf_bytes(to)) <= FS_XATTRS_MAX;
+                  &change);
+    fs_xattrs_change(buf_bytes(&old), buf_bytes(&change), set);
+    return is_valid ? at : NULL;
+}
+
+static bool read_xattrs(const char *text, struct buf *set)
+{
+    const char *rest = read_xattr(text, set);
+    for (size_t count = 1; rest != NULL && *rest == ','; count++) {
+        rest = count < PUT_XATTRS_MAX ? read_xattr(rest + 1, set) : NULL;
+    }
+    return rest != NULL && fs_xattrs_size(buf_bytes(set)) <= FS_XATTRS_MAX;
 }
 
 /* A flag that is not given counts as 0. */
@@ -440,9 +454,9 @@ static enum status read_record(struct txn_text *t, const struct op_line *l,
                !read_field(l->texts[GID], 10, UINT32_MAX - 1, &r.gid)) {
         mistake = "--uid and --gid take a decimal ID";
     } else if (l->texts[XATTR] != NULL &&
-               (is_link || !read_xattr(l->texts[XATTR], &xattrs))) {
-        mistake = "--xattr takes user.NAME=HEX, but no name of keelfs's own, "
-                  "and no link";
+               (is_link || !read_xattrs(l->texts[XATTR], &xattrs))) {
+        mistake = "--xattr takes up to 16 of user.NAME=HEX with commas between "
+                  "them, but no name of keelfs's own, and no link";
     } else if (is_link && !is_link_target(p->value)) {
         mistake = "--symlink takes a path as the value";
     }

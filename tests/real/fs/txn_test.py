@@ -147,19 +147,22 @@ def concurrent_transactions_count_correctly(tree):
 def a_transaction_creates_private_files_and_reads_their_modes(tree):
     rig.need_root("another owner")
     tree.need_records()
-    expect_equal(ask(tree.a, 'mod("/modes/") = "0"\nmod("/modes/", "/modes0") < "1"\n\nput --mode=750 /modes/ ""\n'
+    expect_equal(ask(tree.a, 'mod("/modes/") = "0"\nmod("/modes/", "/modes0") < "1"\n\n'
+                     'put --mode=750 --xattr=user.a=61,user.b= /modes/ ""\n'
                      'put --mode=640 --uid=54321 --gid=54322 --xattr=user.note=6869 /modes/key "a\\n\\xff"\n'
                      'put --mode=777 --symlink /modes/link key\n\n\n'), "SUCCESS\n" + "\nOK\n" * 3)
     key = os.stat(tree.b + "/modes/key")
     expect_equal((os.stat(tree.b + "/modes").st_mode, key.st_mode, key.st_uid, key.st_gid), (0o40750, 0o100640, 54321, 54322))
     expect_equal((os.readlink(tree.b + "/modes/link"), os.getxattr(tree.b + "/modes/key", "user.note")), ("key", b"hi"))
     expect_equal(os.getxattr(tree.b + "/modes", "user.keelfs.role_keys"), b"closed", "the mark that mkdir sets too")
+    expect_equal([os.getxattr(tree.b + "/modes", name) for name in ("user.a", "user.b")], [b"a", b""])
     made = int(os.getxattr(tree.b + "/modes/key", "user.keelfs.mod_revision"))
     expect_equal(ask(tree.b, "\nget --stat /modes/key\nget --stat /modes/\nget --stat /modes/none\n\n\n"),
                  'SUCCESS\n\n%d 100640 54321 54322 "a\\n\\xff" "user.note" "hi"\n\n%d\n\n0\n' % (made, made))
     expect_equal(ask(tree.a, 'mod("/modes/", "/modes0") < "%d"\n\n\n\n' % made), "FAILURE\n")
     for line in ('put --mode=700 /modes/ ""', "put --mode=9 /modes/x 1", "put --uid=1 /modes/x 1", "get --stat --prefix /",
                  "put --mode=600 --xattr=trusted.a=00 /modes/x 1", "put --mode=600 --xattr=user.keelfs.lease=00 /modes/x 1",
+                 "put --mode=600 --xattr=user.a=00, /modes/x 1", "put --mode=600 --xattr=user.a=0,user.b= /modes/x 1",
                  "put --mode=600 --xattr=user.a=0 /modes/x 1", 'put --mode=777 --symlink /modes/x ""',
                  "put --mode=600 --ignore-value /modes/key", "get --stat /modes/key\nget /modes/key"):
         expect_equal(calls.errno_of(ask, tree.a, "\n%s\n\n\n" % line), "EINVAL", line)
