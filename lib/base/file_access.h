@@ -27,6 +27,8 @@ int file_labels_give(int fd, const struct file_labels *l, mode_t mode);
 mode_t file_acl_group(struct bytes acl);
 struct bytes file_acl_with_group(struct arena *arena, struct bytes acl,
                                  mode_t bits);
+/* Returns the mask as S_IRWXG bits, or 0 if the ACL has none. */
+mode_t file_acl_mask(struct bytes acl);
 
 struct file_access {
     mode_t mode;

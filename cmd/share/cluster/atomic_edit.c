@@ -211,7 +211,7 @@ static int put_new(struct edit *e, const struct step *s, bool had_key)
     if (now.is_directory && s->from.kind != ENTRY_DIRECTORY) {
         script_compare(&e->script, now, '=', 0);
     }
-    return script_put(&e->script, &e->source->side, now, &s->to, s->earlier);
+    return script_put(&e->script, &e->source->side, now, s);
 }
 
 static int add_step(struct edit *e, size_t i)

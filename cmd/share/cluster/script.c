@@ -64,16 +64,30 @@ static void put_earlier(struct buf *to, const char *key, const struct entry *e,
     for (size_t i = 0; i < earlier->count; i++) {
         write_u64(&value, earlier->all[i]);
     }
-    buf_puts(to, "--xattr=" KV_TRIAL_EARLIER "=");
+    buf_puts(to, "," KV_TRIAL_EARLIER "=");
     for (size_t i = 0; i < value.size; i++) {
         buf_printf(to, "%02x", value.data[i]);
     }
-    buf_puts(to, " ");
+}
+
+static void put_xattrs(struct buf *to, const struct step *step)
+{
+    scoped_buf list = {0}; /* with a comma before each */
+    if (step->to.kind == ENTRY_FILE && step->earlier != NULL) {
+        put_earlier(&list, step->key, &step->to, step->earlier);
+    }
+    if (step->to.kind != ENTRY_LINK && step->acl_rights != 0) {
+        buf_printf(&list, "," SIDE_ACL_RIGHTS "=%02x", step->acl_rights);
+    }
+    if (list.size > 0) {
+        buf_printf(to, "--xattr=%s ", buf_text(&list) + 1);
+    }
 }
 
 int script_put(struct script *t, const struct side *s, struct store_key k,
-               const struct entry *e, const struct versions *earlier)
+               const struct step *step)
 {
+    const struct entry *e = &step->to;
     struct buf *to = &t->operations;
     scoped_buf contents = {0};
     const struct file_access access = side_source_access(s, k.key, e);
@@ -85,8 +99,8 @@ int script_put(struct script *t, const struct side *s, struct store_key k,
         buf_printf(to, "put --mode=%o --uid=%u --gid=%u ", access.mode,
                    access.uid, access.gid);
     }
-    if (e->kind == ENTRY_FILE && earlier != NULL && !s->is_plain) {
-        put_earlier(to, k.key, e, earlier);
+    if (!s->is_plain) {
+        put_xattrs(to, step);
     }
     put_key(to, k);
     buf_puts(to, " ");

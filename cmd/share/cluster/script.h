@@ -5,6 +5,7 @@
 #define CMD_SHARE_CLUSTER_SCRIPT_H
 
 #include "cmd/share/cluster/source.h"
+#include "cmd/share/rules/steps.h"
 
 /* Of the text. A default cluster accepts requests of 1.5 MiB. */
 #define SCRIPT_SIZE_MAX ((size_t)1400 << 10)
@@ -34,9 +35,10 @@ void script_compare(struct script *t, struct store_key k, char relation,
 /* Requires that no key in that directory is newer than the revision. */
 void script_compare_below(struct script *t, struct store_key k,
                           int64_t revision);
-/* A directory also needs a comparison with '='. `earlier` may be NULL. */
+/* Writes the step's new version. A directory also needs a comparison with '='.
+ */
 int script_put(struct script *t, const struct side *s, struct store_key k,
-               const struct entry *e, const struct versions *earlier);
+               const struct step *step);
 /* Changes only the mode and owners of a directory that has a key. */
 void script_put_access(struct script *t, struct store_key k,
                        const struct entry *e);

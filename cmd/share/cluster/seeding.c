@@ -110,7 +110,9 @@ static int copy_batch(const struct source *s, const char *top,
             break;
         }
         script_compare(&t, key, '=', 0);
-        error = script_put(&t, &s->side, key, &p->local, NULL);
+        const struct step step = {
+            .key = p->key, .to = p->local, .acl_rights = p->acl_rights};
+        error = script_put(&t, &s->side, key, &step);
     }
     *count = added;
     error = error == 0 && added == 0 ? E2BIG : error;

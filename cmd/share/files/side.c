@@ -13,6 +13,7 @@
 #include "cmd/share/files/writers.h"
 #include "lib/base/file.h"
 #include "lib/base/safe_path.h"
+#include "lib/base/text.h"
 #include "lib/kv/accounts.h"
 #include "lib/kv/trial.h"
 
@@ -143,6 +144,10 @@ static int read_access(const struct side *s, struct reading *r)
     r->entry.kind = is_directory ? ENTRY_DIRECTORY : ENTRY_FILE;
     r->entry.mode = r->stat.st_mode & ((is_directory ? 07707 : 0707) |
                                        file_acl_group(labels.acl));
+    if ((r->stat.st_mode & ~r->entry.mode & S_IRWXG) != 0) {
+        r->acl_rights =
+            (r->entry.mode & S_IRWXG) | (r->stat.st_mode & S_IRWXG) >> 3;
+    }
     r->entry.uid = r->stat.st_uid;
     r->entry.gid = r->stat.st_gid;
     return error;
@@ -188,10 +193,23 @@ int side_read(const struct side *s, struct place at, bool is_root,
 
 /* --- creating --- */
 
-/* A new file's mask is its group's rights, as if it had been created with the
- * shared mode. The mask that it had on the first machine is unknown, and a
- * wider one would open a key that was created there with mode 0600. */
-int side_choose_access(const struct entry *e, int replaced, int directory,
+/* Returns the mask that the path had where it was published, as S_IRWXG bits.
+ * It is 0 if that is unknown, or if the group's rights have changed since. A
+ * guess could open a key that was created there with mode 0600. */
+static mode_t published_mask(const struct side *s, const char *key,
+                             const struct entry *e)
+{
+    scoped_buf path = {0};
+    uint8_t rights;
+    buf_printf(&path, "%s%s", s->ledger->roots[key_root(key)].source, key + 1);
+    const bool is_current =
+        lgetxattr(buf_text(&path), SIDE_ACL_RIGHTS, &rights, 1) == 1 &&
+        (rights & S_IRWXG) == (e->mode & S_IRWXG);
+    return is_current ? (mode_t)(rights & 07) << 3 : 0;
+}
+
+int side_choose_access(const struct side *s, const char *key,
+                       const struct entry *e, int replaced, int directory,
                        struct arena *arena, struct file_access *ret)
 {
     const mode_t type = e->kind == ENTRY_DIRECTORY ? S_IFDIR : S_IFREG;
@@ -203,6 +221,10 @@ int side_choose_access(const struct entry *e, int replaced, int directory,
         int fd = side_open(directory, ".", O_RDONLY, false);
         error = fd >= 0 ? file_labels_read(fd, arena, &old.labels) : errno;
         old.labels = file_labels_inherit(old.labels, type);
+        if (old.labels.acl.size > 0) {
+            old.mode =
+                published_mask(s, key, e) & file_acl_mask(old.labels.acl);
+        }
         close_quietly(&fd);
     }
     /* The ACL's other entries keep what its mask has allowed them. */

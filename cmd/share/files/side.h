@@ -13,6 +13,8 @@
 
 /* The largest value that a cluster can be set to accept. */
 #define SIDE_SIZE_MAX ((size_t)256 << 20)
+/* This attribute of a published path has its `acl_rights`, in one byte. */
+#define SIDE_ACL_RIGHTS "user.keelfs-share.acl_rights"
 
 struct side {
     struct ledger *ledger;
@@ -41,6 +43,11 @@ struct reading {
     bool is_open;      /* for writing; only known for a local file */
     bool is_immutable; /* or append-only; likewise */
     bool is_subvolume; /* of btrfs, below a local root */
+    /* The octal digits of the group's rights and of the ACL's mask, if the mask
+     * is the wider one; otherwise 0. For example, under the default ACL
+     * `u:www-data:r,g::-` both a plain file and a key have the shared mode
+     * 0600, but only the plain file has 04 here. */
+    uint8_t acl_rights;
     enum obstacle obstacle;
     int fd; /* of a file or directory, or -1 */
 };
@@ -55,7 +62,8 @@ int side_read(const struct side *s, struct place at, bool is_root,
 
 /* Reads the labels that this version of a path must get. `replaced` is the open
  * file that it replaces, or -1; it then inherits from `directory`. */
-int side_choose_access(const struct entry *e, int replaced, int directory,
+int side_choose_access(const struct side *s, const char *key,
+                       const struct entry *e, int replaced, int directory,
                        struct arena *arena, struct file_access *ret);
 int side_give_access(int fd, const struct file_access *access);
 /* Creates a version of a path under another name, and does not sync it.

@@ -212,7 +212,8 @@ static int choose_local_access(const struct side *s, const struct step *step,
     if (at.directory < 0) {
         at.directory = open_nearest_directory(s, step->key);
     }
-    const int error = side_choose_access(e, replaced, at.directory, arena, ret);
+    const int error =
+        side_choose_access(s, step->key, e, replaced, at.directory, arena, ret);
     (void)close(replaced);
     return error;
 }
@@ -349,8 +350,9 @@ static int protect(const struct installer_step *s,
         return EAGAIN;
     }
     if (error == 0) {
-        error = side_choose_access(to, c->side->is_source ? -1 : r.fd, -1,
-                                   &arena, &access);
+        error = side_choose_access(c->side, c->step->key, to,
+                                   c->side->is_source ? -1 : r.fd, -1, &arena,
+                                   &access);
     }
     return error == 0 ? side_give_access(r.fd, &access) : error;
 }

@@ -13,7 +13,8 @@ static void add_step(struct steps *to, struct share_path *p,
                       .from = *from,
                       .to = *now,
                       .keeps_copy = p->keeps_copy && entry_has_contents(from),
-                      .earlier = &p->seen};
+                      .earlier = &p->seen,
+                      .acl_rights = p->acl_rights};
 }
 
 /* Returns the directory `from` without the rights that `now` takes away. */

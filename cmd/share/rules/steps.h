@@ -19,6 +19,7 @@ struct step {
     struct entry from, to;
     bool keeps_copy;                /* of `from`, before anything is replaced */
     const struct versions *earlier; /* for a published file; may be NULL */
+    uint8_t acl_rights;             /* of the local path */
     enum step_result result;
 };
 

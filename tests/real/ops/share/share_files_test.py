@@ -575,6 +575,22 @@ def a_new_file_gets_the_acl_that_it_would_inherit_here(base):
         for path in paths:
             expect_equal(access(share.directory + "/" + path), access(base + "/" + path), path)
 
+        # Without rights for the group, the shared modes do not tell plain paths from private ones.
+        made, received = share.directory + "/closed/made", share.directory + "/closed/received"
+        modes = {"/": 0o755, "/new": 0o644, "/private": 0o600, "/hidden/": 0o700}
+        with stopped(share):
+            for path, mode in modes.items():
+                if path.endswith("/"):
+                    os.mkdir(made + path, mode)
+                else:
+                    os.close(os.open(made + path, os.O_CREAT, mode))
+        share.settle()
+        expected = {path: access(made + path) for path in modes}
+        with stopped(share):
+            os.rename(share.source + "/closed/made", share.source + "/closed/received")
+        share.settle()
+        expect_equal({path: access(received + path) for path in modes}, expected, "the received paths")
+
 
 @test(limit=90)
 def no_revision_shows_a_file_that_was_private_before_and_after_a_publication(base):
