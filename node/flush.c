@@ -3,6 +3,7 @@
 #include "lib/base/log.h"
 #include "lib/base/must.h"
 #include "node/admin/upkeep.h"
+#include "store/layout.h"
 
 #define OTHERS_NS (100 * INT64_C(1000000))  /* who asked since may ask again */
 #define RETRY_NS  (1000 * INT64_C(1000000)) /* when the disk was full */
@@ -70,6 +71,14 @@ static bool serves_others(struct node *n)
     return now_ns - j->served_ns < OTHERS_NS;
 }
 
+void node_choose_layout(struct node *n)
+{
+    if (store_binned_size_min(n->store) == 0 && store_is_blank(n->store) &&
+        replica_allows_bins(n->replica)) {
+        store_begin_bins(n->store);
+    }
+}
+
 void node_flush(struct node *n, bool all)
 {
     struct flush_job *j = &n->flush;
@@ -84,6 +93,7 @@ void node_flush(struct node *n, bool all)
         return;
     }
     if (j->flush == NULL) {
+        node_choose_layout(n);
         j->flush = replica_flush_begin(n->replica, all);
     } else if (loop_now_ns() < n->flush_retry_ns) {
         return; /* the heartbeat's turn asks again */

@@ -319,7 +319,8 @@ uint64_t node_unused_bytes(const struct node *n)
 {
     struct store_stats s;
     store_stats(n->store, &s);
-    return s.size_bytes > s.used_bytes ? s.size_bytes - s.used_bytes : 0;
+    return s.size_bytes > s.occupied_bytes ? s.size_bytes - s.occupied_bytes
+                                           : 0;
 }
 
 struct kv *node_kv(struct node *n)

@@ -112,7 +112,8 @@ static void defragment(struct server *s)
 {
     if (s->options->defragment_bytes > 0 &&
         node_unused_bytes(s->node) >= s->options->defragment_bytes) {
-        s->defragment = (struct admin_defragment){.call.done = defragmented};
+        s->defragment = (struct admin_defragment){.call.done = defragmented,
+                                                  .keeps_format = true};
         admin_defragment(node_admin(s->node), &s->defragment);
     }
 }

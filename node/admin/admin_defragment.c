@@ -13,6 +13,7 @@
 #include "node/admin/erasure.h"
 #include "node/admin/upkeep.h"
 #include "store/backend/defragment.h"
+#include "store/layout.h"
 
 #define TELL_NS (INT64_C(5) * 1000000000)
 
@@ -25,6 +26,7 @@ struct defragment_op {
     bool works;                          /* a job is out */
     bool copied;                         /* COPYING is over */
     bool switched;                       /* what is left is to free the old */
+    bool keeps_format;
     bool leaves;
     enum status leaves_with;
     int64_t began_ns, told_ns;
@@ -108,6 +110,23 @@ static void begin(struct upkeep *u, struct upkeep_op *op)
     (void)op; /* the turn begins it */
 }
 
+static void choose_layout(struct defragment_op *d)
+{
+    const struct node *n = d->upkeep->node;
+    if (d->keeps_format || store_binned_size_min(n->store) > 0) {
+        return;
+    }
+    if (replica_allows_bins(n->replica)) {
+        log_info("converting the store's file to data format %d, which "
+                 "earlier releases cannot open",
+                 STORE_BINS_FORMAT);
+        store_defragment_convert(d->defragment);
+    } else {
+        log_info("the store's file keeps its data format, because a member is "
+                 "not connected or has an earlier release");
+    }
+}
+
 static bool try_begin(struct defragment_op *d)
 {
     struct upkeep *u = d->upkeep;
@@ -132,6 +151,7 @@ static bool try_begin(struct defragment_op *d)
     d->began_ns = d->told_ns = loop_now_ns();
     log_info("defragmenting the store's file, which has %llu bytes",
              (unsigned long long)d->size_before);
+    choose_layout(d);
     return start(d, copy);
 }
 
@@ -277,5 +297,6 @@ void upkeep_defragment(struct admin *a, struct admin_defragment *call)
     d->op.kind = &defragment_kind;
     d->upkeep = u;
     d->erasure.revision = call->erase_revision;
+    d->keeps_format = call->keeps_format;
     upkeep_add(u, &d->op, &call->call);
 }

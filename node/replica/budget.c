@@ -287,6 +287,14 @@ static bool is_step_due(const struct replica *r,
             b->history_bytes > (leads ? spare / 3 : spare / 8 * 3));
 }
 
+/* Adds to a part of the file's usage its share of the unused space in bins. */
+static uint64_t on_disk(const struct store_stats *stats, uint64_t bytes)
+{
+    const uint64_t slack = stats->occupied_bytes - stats->used_bytes;
+    const uint64_t flushed = stats->used_bytes - stats->memtable_bytes;
+    return bytes + slack * (1024 * bytes / (flushed + 1)) / 1024;
+}
+
 /* Compacts as many revisions as should let the next writes fit on the quorum's
  * disks. Returns false if no compaction can achieve that. */
 static bool step_for_disks(struct replica *r, const struct store_stats *stats,
@@ -300,18 +308,19 @@ static bool step_for_disks(struct replica *r, const struct store_stats *stats,
     if (b->live_bytes == 0 || store_is_flushing(r->store)) {
         return true; /* the history is being measured */
     }
-    if (b->live_bytes + wanted_room(r) > capacity) {
+    if (on_disk(stats, b->live_bytes) + wanted_room(r) > capacity) {
         /* A flush shows which of that data has been deleted since. */
         const bool is_stale =
             store_durable_index(r->store) < store_applied_index(r->store);
         r->flush_wanted |= is_stale;
         return is_stale && store_durable_index(r->store) < b->wait_index;
     }
-    const uint64_t excess = stats->used_bytes + wanted_room(r) - capacity +
+    const uint64_t excess = stats->occupied_bytes + wanted_room(r) - capacity +
                             capacity / DISK_SLACK_PART;
     /* Revisions differ in size, so each further step is twice as long. */
     const uint64_t parts =
-        (b->history_bytes + stats->memtable_bytes) / excess >> b->disk_steps;
+        (on_disk(stats, b->history_bytes) + stats->memtable_bytes) / excess >>
+        b->disk_steps;
     const int64_t compacted = store_compact_revision(r->store);
     const int64_t oldest = compacted > 1 ? compacted : 1;
     const int64_t to = store_later_revision(
@@ -409,11 +418,12 @@ static enum kv_disk_fit disk_fit(const struct replica *r,
                                  const struct store_stats *stats)
 {
     const uint64_t capacity = r->space.disk.capacity;
-    if (capacity >= stats->quota_bytes) {
+    const uint64_t slack = stats->occupied_bytes - stats->used_bytes;
+    if (capacity >= stats->quota_bytes + slack) {
         return KV_DISK_AMPLE;
     }
-    return stats->used_bytes < capacity / 100 * WARN_FROM ? KV_DISK_SMALL
-                                                          : KV_DISK_SHORT;
+    return stats->occupied_bytes < capacity / 100 * WARN_FROM ? KV_DISK_SMALL
+                                                              : KV_DISK_SHORT;
 }
 
 static bool ends_alarm(const struct replica *r, const struct store_stats *stats)
@@ -459,7 +469,7 @@ static void warn(struct replica *r, const struct store_stats *stats)
 {
     struct budget *b = &r->budget;
     if (stats->used_bytes < percent(stats, WARN_RESET) &&
-        stats->used_bytes < r->space.disk.capacity / 100 * WARN_RESET) {
+        stats->occupied_bytes < r->space.disk.capacity / 100 * WARN_RESET) {
         b->warned_ns = 0;
     } else if ((is_near_quota(r, stats) ||
                 disk_fit(r, stats) == KV_DISK_SHORT) &&

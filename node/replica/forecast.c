@@ -19,8 +19,8 @@ void replica_encode_forecast(struct kv *kv, const struct kv_caller *caller,
     }
     if (r->space.limit < stats.quota_bytes) {
         kv_forecast_add(to, KV_FORECAST_QUOTA, none,
-                        r->space.limit > stats.used_bytes
-                            ? r->space.limit - stats.used_bytes
+                        r->space.limit > stats.occupied_bytes
+                            ? r->space.limit - stats.occupied_bytes
                             : 0);
     }
     struct reader standbys = reader_of(store_standbys(r->store));

@@ -5,7 +5,8 @@
  * the store, and stays in effect even while members are disconnected.
  *
  * STORE_OWNERS_FORMAT also waits for a change of that setting (owners.c), so
- * that other clusters can go back to a release without it. */
+ * that other clusters can go back to a release without it. STORE_BINS_FORMAT
+ * belongs to a member's file, and no command is proposed in it. */
 
 #include "node/replica/members/membership.h"
 #include "node/replica/replica_internal.h"
@@ -42,4 +43,10 @@ uint8_t replica_format_up_to(const struct replica *r, unsigned highest)
 uint8_t replica_format(const struct replica *r)
 {
     return replica_format_up_to(r, STORE_OWNERS_FORMAT - 1);
+}
+
+bool replica_allows_bins(const struct replica *r)
+{
+    return r->membership->count > 0 &&
+           replica_format_up_to(r, STORE_BINS_FORMAT) >= STORE_BINS_FORMAT;
 }

@@ -301,6 +301,10 @@ static void begin(struct receiver *r, uint64_t from, uint64_t id,
         "state of the store (a full copy, at log index %llu) from member %s",
         (unsigned long long)r->message.snapshot->index,
         peers_label(r->options.peers, from).text);
+    if (r->options.binned_size_min != NULL) {
+        r->options.store.binned_size_min =
+            r->options.binned_size_min(r->options.arg);
+    }
     start(r, NULL);
 }
 

@@ -77,6 +77,8 @@ struct receiver_options {
     const char *store_path; /* copied */
     struct store_options store;
     struct store_identity identity; /* of the new state */
+    /* Replaces store.binned_size_min for each new state. NULL: nothing does. */
+    uint32_t (*binned_size_min)(void *arg);
     /* Of receiver_tell(). */
     void (*arrived)(void *arg, const struct raft_message *snapshot);
     void *arg;

@@ -9,13 +9,15 @@
 #include "lib/base/must.h"
 #include "store/backend/kept.h"
 #include "store/backend/meta_check.h"
+#include "store/layout.h"
 #include "store/snapshot/import.h"
 
 #define KEPT_BYTES_MAX ((uint64_t)256 << 20)
 
 struct store_defragment {
     struct store *s;
-    struct store_export *export; /* while COPYING */
+    struct store_options options; /* of the new file */
+    struct store_export *export;  /* while COPYING */
     struct store_import *import;
     atomic_bool stop;
     atomic_uint_least64_t done;
@@ -42,6 +44,8 @@ enum status store_defragment_begin(struct store *s,
     }
     struct store_defragment *d = xcalloc(1, sizeof *d);
     d->s = s;
+    d->options = s->options;
+    d->options.binned_size_min = store_binned_size_min(s);
     d->local.identity = s->state.local.identity; /* flushes overwrite that */
     d->old_fd = -1;
     d->directories = (struct incoming_directories){-1, -1, -1};
@@ -59,6 +63,14 @@ enum status store_defragment_begin(struct store *s,
     s->kept = &d->kept;
     *ret = d;
     return ST_OK;
+}
+
+void store_defragment_convert(struct store_defragment *d)
+{
+    must(d->import == NULL);
+    if (d->options.binned_size_min == 0) {
+        d->options.binned_size_min = STORE_BINNED_SIZE_MIN;
+    }
 }
 
 void store_defragment_stop(struct store_defragment *d)
@@ -127,7 +139,7 @@ enum status store_defragment_copy(struct store_defragment *d,
                                   struct fault *reterr)
 {
     struct store *s = d->s;
-    enum status st = import_begin_in(s->path, DEFRAGMENT_NAME, &s->options, 0,
+    enum status st = import_begin_in(s->path, DEFRAGMENT_NAME, &d->options, 0,
                                      &d->import, reterr);
     if (st == ST_OK) {
         st = copy_rows(d, reterr);
@@ -221,7 +233,13 @@ enum status store_defragment_switch(struct store_defragment *d,
     }
     if (st == ST_OK) {
         must(s->view.revision == s->durable.revision); /* D1 */
+        const bool is_converted =
+            d->local.bins.size_min != store_binned_size_min(s);
         s->state.local = d->local;
+        if (is_converted) {
+            /* The survey has measured the old layout. */
+            survey_copy(&s->survey, &(struct survey){.phase = SURVEY_OFF});
+        }
         s->kept = NULL;
     }
     return st;

@@ -25,6 +25,8 @@ struct store_defragment;
 enum status store_defragment_begin(struct store *s,
                                    struct store_defragment **ret,
                                    struct fault *reterr) MUST_USE;
+/* Before the copy: gives the new file bins, even if the old one has none. */
+void store_defragment_convert(struct store_defragment *d);
 /* COPYING; blocks.  On any one thread, once.
  *   ST_CANCELED  store_defragment_stop() was called
  *   ST_NO_SPACE  the disk has no room for the new file

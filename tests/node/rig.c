@@ -187,6 +187,9 @@ enum status rig_try_start(struct rig *r, struct fault *reterr)
     so.map_size = UINT64_C(256) << 20;
     so.quota_bytes = r->quota_bytes;
     so.apply_keys_max = r->apply_keys_max;
+    if (r->has_no_bins) {
+        so.binned_size_min = 0;
+    }
     if (r->memtable_bytes_max > 0) {
         so.memtable_bytes_max = r->memtable_bytes_max;
     }

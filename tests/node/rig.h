@@ -22,6 +22,7 @@ struct rig {
     int64_t range_lease_ns;   /* 0: none */
     uint64_t quota_bytes;     /* 0: the store's default, as here: */
     uint64_t memtable_bytes_max;
+    bool has_no_bins; /* the store keeps its values in their rows */
     uint64_t log_keep_entries;
     uint64_t log_unflushed_max; /* 0: 1 MiB */
     uint64_t large_bytes_min;   /* 0: as ever */

@@ -14,5 +14,5 @@ TEST(model, store_and_reference_agree)
 TEST(model, store_and_reference_agree_on_long_keys)
 {
     model_run(&(struct model_run_options){
-        .seed = test_seed(), .steps = 600, .long_keys = true});
+        .seed = test_seed() + 3, .steps = 600, .long_keys = true});
 }

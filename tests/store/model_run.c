@@ -864,7 +864,8 @@ void model_run(const struct model_run_options *options)
     r->seed = options->seed;
     r->long_keys = options->long_keys;
     prng_init(&r->prng, options->seed);
-    rig_begin(&r->rig);
+    /* Three of four consecutive seeds have every value in a bin. */
+    rig_begin_binned(&r->rig, options->seed % 4 != 0);
     rig_begin(&r->mirror);
     r->rig.options.apply_keys_max = 1 + below(r, 4);
     r->rig.options.watch_changes_max = 1 + below(r, 4);

@@ -9,6 +9,7 @@
 #include "lib/base/must.h"
 #include "lib/kv/author.h"
 #include "store/budget.h"
+#include "store/layout.h"
 #include "store/quota/quota.h"
 
 static void open_store(struct rig *r)
@@ -21,6 +22,11 @@ static void open_store(struct rig *r)
 }
 
 void rig_begin(struct rig *r)
+{
+    rig_begin_binned(r, STORE_BINNED_SIZE_MIN);
+}
+
+void rig_begin_binned(struct rig *r, uint32_t size_min)
 {
     *r = (struct rig){.index = 1, .time_ns = 1000};
     static unsigned count;
@@ -36,6 +42,7 @@ void rig_begin(struct rig *r)
     (void)snprintf(r->path, sizeof r->path, "%s/store%u", directory, count++);
     store_options_default(&r->options);
     r->options.map_size = UINT64_C(1) << 30;
+    r->options.binned_size_min = size_min;
     r->results = store_results_new();
     open_store(r);
 }

@@ -42,6 +42,9 @@ struct rig {
 };
 
 void rig_begin(struct rig *r);
+/* With that store_options.binned_size_min: 1 puts every value into a bin, and 0
+ * none. */
+void rig_begin_binned(struct rig *r, uint32_t size_min);
 void rig_end(struct rig *r);
 /* Closes, and opens again as after a crash: the log above what was durable is
  * replayed. */

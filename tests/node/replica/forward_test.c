@@ -504,6 +504,19 @@ TEST(forward, a_format_starts_once_every_member_supports_it)
     rig_end(&r);
 }
 
+TEST(forward, bins_wait_for_every_member)
+{
+    struct rig r;
+    begin(&r);
+    r.versions_behind = STORE_FORMAT_MAX; /* not connected */
+    EXPECT(!replica_allows_bins(r.replica));
+    r.versions_behind = STORE_FORMAT_MAX - 9;
+    EXPECT(!replica_allows_bins(r.replica));
+    r.versions_behind = 0;
+    EXPECT(replica_allows_bins(r.replica));
+    rig_end(&r);
+}
+
 static void owners_done(struct kv_call *call)
 {
     (void)call;
@@ -515,7 +528,7 @@ TEST(forward, the_setting_of_owners_waits_for_every_member)
     struct admin_owners call = {.call.done = owners_done, .by_name = true};
     begin(&r);
     rig_elect(&r);
-    r.versions_behind = 1;
+    r.versions_behind = STORE_FORMAT_MAX - 8;
     replica_owners(r.replica, &call);
     EXPECT_INT(format_after_write(&r, "/a"), 8);
     EXPECT_INT(call.call.status, ST_OLD_MEMBER);

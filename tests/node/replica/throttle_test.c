@@ -303,7 +303,7 @@ TEST(burst, keys_that_share_pages_wait_a_second_for_more)
 
 TEST(burst, keys_with_pages_of_their_own_are_flushed_at_once)
 {
-    struct load l = {.started = 0};
+    struct load l = {.rig.has_no_bins = true};
     char value[3900] = "";
     memset(value, 'v', sizeof value - 1);
     begin_burst(&l.rig, value);

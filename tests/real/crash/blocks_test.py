@@ -85,18 +85,18 @@ def copy(source, target):
     subprocess.run(["cp", "-a", "--reflink=auto", source, target], check=True)
 
 
-def populate(m):
-    """OLD is at revision 2."""
-    for key, value in [("/d0/key00", OLD), *VALUES.items()]:
+def populate(m, old=OLD, values=VALUES):
+    """`old` is at revision 2."""
+    for key, value in [("/d0/key00", old), *values.items()]:
         expect(gateway.put(m, key, value), "a write")
     tap.wait_until(lambda: len(segments_of(m)) == 2, 60, "the spare segment")
 
 
-def readable(m):
+def readable(m, values=VALUES):
     """Counts the values that can be read. None may be wrong or missing."""
-    got = {key: gateway.get(m, key) for key in VALUES}
+    got = {key: gateway.get(m, key) for key in values}
     for key, value in got.items():
-        expect(value in (None, VALUES[key]), "%s has a wrong value" % key)
+        expect(value in (None, values[key]), "%s has a wrong value" % key)
     return sum(value is not None for value in got.values())
 
 
@@ -156,13 +156,13 @@ def each_bad_block_of_a_store_is_repaired_or_harmless_in_a_cluster(base):
 
 
 @contextlib.contextmanager
-def single_node(base):
+def single_node(base, **contents):
     """Yields a stopped node, and the function that makes a block unreadable."""
     with failing_disk(base) as (path, eio):
         m = cluster.members_of(base, 1)[0]
         m.data = path + "/data"
         with cluster.running([m]):
-            populate(m)
+            populate(m, **contents)
             m.stop()
             yield m, eio
 
@@ -192,21 +192,23 @@ def no_bad_block_of_a_store_crashes_or_hangs_a_single_node(base):
 
 @test(limit=120)
 def a_single_node_outlives_unreadable_history_and_a_compaction_heals_it(base):
-    with single_node(base) as (m, eio):
-        for block in (block_with(store_of(m), b"only-in-the-history"), block_with(store_of(m), b"value 07") + 1):
+    # The kernel fails all pages of a large folio for one bad block, so the bad blocks lie far inside their values.
+    old, values = OLD.center(60000, b"."), VALUES | {"/d1/key07": b"value 07 " * 6900}
+    with single_node(base, old=old, values=values) as (m, eio):
+        for block in (block_with(store_of(m), b"only-in-the-history"), block_with(store_of(m), b"value 07") + 7):
             eio(store_of(m), block)
         eio(m.data + "/store/lock.mdb", 0)
         m.mounts = [os.path.join(base, "m")]
         os.mkdir(m.mounts[0])
         m.start(30)
         tap.wait_until(lambda: "the store is damaged: a value" in m.output(), 30, "the background check")
-        expect_equal(readable(m), len(VALUES) - 1, "readable values")
+        expect_equal(readable(m, values), len(values) - 1, "readable values")
         served.ctl(m, "del", "/d1/key07")
-        calls.put(m.mounts[0] + "/d1/key07", VALUES["/d1/key07"])
+        calls.put(m.mounts[0] + "/d1/key07", values["/d1/key07"])
         served.ctl(m, "compaction", "--physical", str(served.status(m)["header"]["revision"]))
         served.ctl(m, "defrag")
         tap.wait_until(lambda: not served.status(m).get("errors"), 10, "a healthy status")
-        expect_equal(readable(m), len(VALUES), "readable values")
+        expect_equal(readable(m, values), len(values), "readable values")
 
 
 @test(limit=120)

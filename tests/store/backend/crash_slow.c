@@ -11,7 +11,7 @@
 #include "lib/base/prng.h"
 #include "tests/store/rig.h"
 
-#define ROUNDS 40
+#define ROUNDS 20 /* for each layout */
 
 /* The command of an index is always the same. */
 static enum status apply_one(struct store *s, uint64_t index)
@@ -105,12 +105,12 @@ static uint64_t kill_at_random(struct rig *r, struct prng *prng)
     return durable;
 }
 
-TEST(crash, what_was_flushed_survives_kill_9)
+static void survive_kills(uint32_t binned_size_min)
 {
     struct rig r, reference;
     struct prng prng;
     prng_init(&prng, test_seed());
-    rig_begin(&r);
+    rig_begin_binned(&r, binned_size_min);
     rig_begin(&reference);
     store_close(r.store);
     for (int round = 0; round < ROUNDS; round++) {
@@ -130,4 +130,14 @@ TEST(crash, what_was_flushed_survives_kill_9)
     EXPECT(store_applied_index(reference.store) > 0);
     rig_end(&r);
     rig_end(&reference);
+}
+
+TEST(crash, what_was_flushed_survives_kill_9)
+{
+    survive_kills(0);
+}
+
+TEST(crash, values_in_bins_survive_kill_9)
+{
+    survive_kills(1);
 }

@@ -294,7 +294,7 @@ void flips_run(const struct flips_options *options)
     struct exam x = {0};
     char path[600];
     prng_init(&x.prng, options->seed);
-    rig_begin(&x.rig);
+    rig_begin_binned(&x.rig, options->binned_size_min);
     fill(&x);
     prepare(&x);
     store_close(x.rig.store);

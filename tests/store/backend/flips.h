@@ -7,6 +7,7 @@
 struct flips_options {
     uint64_t seed;
     unsigned flips;
+    uint32_t binned_size_min; /* as in store_options */
 };
 
 /* Fails the test when anything wrong was served, naming seed and bit. */

@@ -169,6 +169,7 @@ void transfer_rig_begin(struct rig *r)
     (void)snprintf(r->path, sizeof r->path, "%s/to%u", directory, count++);
     store_options_default(&r->options);
     r->options.map_size = UINT64_C(1) << 30;
+    r->options.binned_size_min = 1; /* a received value goes into a bin */
     r->results = store_results_new();
 }
 

@@ -231,16 +231,40 @@ def a_whole_state_is_taken_from_a_leader_of_the_other_release(base):
 
 
 @test(limit=300, needs=NEEDS)
-def the_previous_release_opens_the_data_of_a_fully_upgraded_cluster(base):
-    with Mixed(base, NEW, NEW, NEW) as c:
-        c.write(c.members)
-        touch_everything(c.members[0].root, "new")
+def the_previous_release_opens_the_data_of_a_fully_upgraded_cluster_until_it_is_converted(base):
+    old = release.build()
+    with Mixed(base, old, old, old) as c:
+        first, second, last = c.members
+        for m in (first, second):
+            c.restart(m, NEW)
+        c.write(c.members, lambda: c.etcdctl("defrag", at=[first]))  # which converts nothing yet
+        c.restart(last, NEW)
+        touch_everything(first.root, "new")
         for m in c.members:
-            c.restart(m, release.build())
+            c.restart(m, old)
         c.write(c.members)
         c.expect_same()
+
+        for m in c.members:
+            c.restart(m, NEW)
+        c.write(c.members, lambda: tap.wait_until(lambda: is_converted(c, first), 60, "the conversion", pause=0.2))
+        c.expect_same()  # in both layouts
         c.expect_kept()
+        c.restart(last, old)  # an unconverted member can still go back
+        c.expect_same()
+        expect_equal(first.stop(60), 0, "exit status")
+        first.binary = old
+        first.spawn()
+        expect(first.process.wait(60) != 0 and "the store has format 10" in first.output(), first.output()[-1000:])
+        first.binary = NEW
+        first.start(60)
+        c.expect_same()
         c.stop()
+
+
+def is_converted(c: Mixed, m: Member) -> bool:
+    c.etcdctl("defrag", at=[m])
+    return "converting the store's file to data format 10" in m.output()
 
 
 def reload_and_go_back(base: str, old: str) -> None:

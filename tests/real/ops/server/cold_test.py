@@ -34,17 +34,18 @@ def name(number):
 class Cold:
     """A member whose store file is not in the page cache."""
 
-    def __init__(self, base):
+    def __init__(self, base, pairs=None):
         rig.need_fuse()
+        self.pairs = pairs or [(name(n), value(n)) for n in range(KEYS)]
         self.node = Member(base=base, mounts=("a",)).serve_clients()
         self.root = self.node.mounts[0]
 
     def __enter__(self):
         tap.note("seed %d" % tap.SEED)
         self.node.start()
-        for first in range(0, KEYS, 100):
-            self.ask("kv/txn", {"success": [{"requestPut": {"key": text(name(n)), "value": text(value(n))}}
-                                         for n in range(first, first + 100)]})
+        for first in range(0, len(self.pairs), 100):
+            self.ask("kv/txn", {"success": [{"requestPut": {"key": text(key), "value": text(data)}}
+                                         for key, data in self.pairs[first:first + 100]]})
         self.restart_cold()
         return self
 
@@ -116,7 +117,9 @@ def files_that_are_not_in_memory_leave_the_loop_free(base):
 def the_first_scan_after_a_reboot_leaves_the_loop_free(base):
     """No earlier read has shown that the store is cold."""
     count = {"key": text("/"), "range_end": text("0"), "count_only": True}
-    with Cold(base) as c:
+    # A scan reads only the rows, so they must fill the pages: long keys, and values too small for a bin.
+    pairs = [(name(n) + "x" * 240, VALUE[:120]) for n in range(2 * KEYS)]
+    with Cold(base, pairs) as c:
         def in_txn():
             return c.ask("kv/txn", {"success": [{"requestRange": count}]})["responses"][0]["response_range"]["count"]
 
@@ -124,7 +127,7 @@ def the_first_scan_after_a_reboot_leaves_the_loop_free(base):
                            ("listings", lambda: sum(len(os.listdir("%s/d%d" % (c.root, n))) for n in range(7)))):
             c.restart_cold()
             time.sleep(1.2)  # the faults of the start turn the checks on for a second
-            tap.expect_equal(int(scan()), KEYS, what)
+            tap.expect_equal(int(scan()), len(pairs), what)
             c.expect_free(what, 2000)
 
 
