@@ -260,6 +260,30 @@ static struct place slot_of(int stage, size_t i, char name[SLOT_NAME_SIZE])
     return (struct place){stage, name};
 }
 
+/* A missing directory above a root gets the owners of the one in which it is
+ * made. For example, a user must be able to write in their new ~/.ssh. A
+ * failure shows when the stage is created. */
+static void make_parents(const char *root)
+{
+    const char *at = root + 1;
+    int above = side_open(AT_FDCWD, "/", O_RDONLY | O_DIRECTORY, true);
+    for (const char *slash; above >= 0 && (slash = strchr(at, '/')) != NULL;
+         at = slash + 1) {
+        char name[NAME_MAX + 1];
+        struct stat owners;
+        (void)snprintf(name, sizeof name, "%.*s", (int)(slash - at), at);
+        const bool is_new = mkdirat(above, name, 0755) == 0;
+        const int fd = side_open(above, name, O_RDONLY | O_DIRECTORY, true);
+        if (is_new && fd >= 0 && fstat(above, &owners) == 0) {
+            (void)!fchown(fd, owners.st_uid, owners.st_gid);
+            (void)fsync(above);
+        }
+        (void)close(above);
+        above = fd;
+    }
+    (void)close(above);
+}
+
 /* BIND ignores a file with an old time. All get the same one, so that no table
  * is older than the text from which it was made. All are written before any is
  * synced, so that the filesystem commits its journal only once. */
@@ -272,8 +296,7 @@ enum status stage_prepare(const struct side *s, const struct steps *steps,
     for (size_t i = 0; i < steps->count; i++) {
         const struct step *step = &steps->all[i];
         if (is_root(step) && !s->is_source) {
-            (void)!file_make_parents(side_root(s, key_root(step->key)), 0755,
-                                     NULL);
+            make_parents(side_root(s, key_root(step->key)));
         }
         const int stage = stage_of(&all, step, true);
         const int error =

@@ -80,6 +80,20 @@ def an_edit_right_after_the_first_start_is_not_taken_for_a_joining_machines_file
                 expect_sides(share, {"conf": n})
 
 
+@test(limit=90)
+def a_missing_directory_above_a_root_belongs_to_the_owner_of_its_parent(base):
+    rig.need_root("another owner")
+    os.mkdir(base + "/home")
+    os.chown(base + "/home", 4242, 4243)
+    with Member(base=base, mounts=("a",)):
+        fill(base + "/a/app", {"conf": b"0"})
+        with Share(base, base + "/a", base + "/a/app", base + "/home/.config/app") as share:
+            share.settle()
+            expect_sides(share, {"conf": b"0"})
+    made = os.stat(base + "/home/.config")
+    expect_equal((made.st_uid, made.st_gid), (4242, 4243))
+
+
 # --- two editors ---
 
 @test(limit=90)
