@@ -419,7 +419,8 @@ static enum kv_disk_fit disk_fit(const struct replica *r,
 {
     const uint64_t capacity = r->space.disk.capacity;
     const uint64_t slack = stats->occupied_bytes - stats->used_bytes;
-    if (capacity >= stats->quota_bytes + slack) {
+    const uint64_t quota = stats->quota_bytes; /* UINT64_MAX: none */
+    if (capacity >= (quota > UINT64_MAX - slack ? UINT64_MAX : quota + slack)) {
         return KV_DISK_AMPLE;
     }
     return stats->occupied_bytes < capacity / 100 * WARN_FROM ? KV_DISK_SMALL

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "lib/base/must.h"
+#include "node/replica/space.h"
 
 struct asked {
     struct admin_alarm alarm;
@@ -284,5 +285,28 @@ TEST(alarm, a_corrupt_member_serves_nothing)
     rig_get(&r, &get, "a", false);
     rig_settle(&r);
     EXPECT_TEXT(rig_trace(&r), "get a OK ''\n");
+    rig_end(&r);
+}
+
+static enum kv_disk_fit fit_on_disk(struct rig *r, uint64_t bytes)
+{
+    const struct disk_space disk = {
+        .free_bytes = UINT64_MAX, .capacity = bytes, .with_copies = UINT64_MAX};
+    struct kv_status s;
+    replica_set_disk_space(r->replica, &disk);
+    kv_status(r->kv, &s);
+    return s.history.disk;
+}
+
+TEST(alarm, a_store_without_a_quota_warns_of_a_nearly_full_disk)
+{
+    struct rig r = {.quota_bytes = UINT64_MAX};
+    struct store_stats stats;
+    rig_start(&r);
+    rig_settle(&r);
+    store_stats(r.store, &stats);
+    EXPECT(stats.occupied_bytes > stats.used_bytes);
+    EXPECT_INT(fit_on_disk(&r, stats.occupied_bytes), KV_DISK_SHORT);
+    EXPECT_INT(fit_on_disk(&r, 100 * stats.occupied_bytes), KV_DISK_SMALL);
     rig_end(&r);
 }
