@@ -12,6 +12,8 @@
 /* Each such step needs SCALE_ROOM of free space, beyond BASIC_ROOM. */
 #define SCALE_ROOM (128 * MIB)
 #define BASIC_ROOM (256 * MIB)
+/* It also needs SCALE_MEMORY. A burst of large writes takes a tenth of it. */
+#define SCALE_MEMORY (1024 * MIB)
 
 uint32_t store_binned_size_min(const struct store *s)
 {
@@ -35,6 +37,17 @@ void store_set_capacity(struct store *s, uint64_t bytes)
     s->capacity = bytes;
 }
 
+unsigned flush_scale_for(uint64_t keys_count, uint64_t room_bytes,
+                         uint64_t memory_bytes)
+{
+    const uint64_t by_keys = keys_count / SCALE_KEYS;
+    const uint64_t by_room = room_bytes / SCALE_ROOM;
+    const uint64_t by_memory = memory_bytes / SCALE_MEMORY;
+    const uint64_t allowed = by_room < by_memory ? by_room : by_memory;
+    const uint64_t steps = allowed < by_keys ? allowed : by_keys;
+    return steps < SCALE_MAX ? 1 + (unsigned)steps : SCALE_MAX;
+}
+
 unsigned flush_scale(const struct store *s)
 {
     const uint64_t quota = s->options.quota_bytes;
@@ -43,8 +56,6 @@ unsigned flush_scale(const struct store *s)
     if (store_binned_size_min(s) == 0 || limit < taken) {
         return 1;
     }
-    const uint64_t by_room = (limit - taken) / SCALE_ROOM;
-    const uint64_t by_keys = s->durable.keys_count / SCALE_KEYS;
-    const uint64_t steps = by_room < by_keys ? by_room : by_keys;
-    return steps < SCALE_MAX ? 1 + (unsigned)steps : SCALE_MAX;
+    return flush_scale_for(s->durable.keys_count, limit - taken,
+                           s->options.memory_bytes);
 }

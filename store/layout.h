@@ -25,5 +25,9 @@ void store_begin_bins(struct store *s);
 /* How many bytes the store may occupy on its disk. A file with bins takes
  * larger flushes while it is far from that and from its quota. */
 void store_set_capacity(struct store *s, uint64_t bytes);
+/* The factor by which such a file's flushes grow, with that much spare room,
+ * in a process that may use that much memory. */
+unsigned flush_scale_for(uint64_t keys_count, uint64_t room_bytes,
+                         uint64_t memory_bytes);
 
 #endif

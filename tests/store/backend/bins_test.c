@@ -184,3 +184,14 @@ TEST(bins, a_conversion_takes_no_more_of_the_quota)
         rig_end(&r);
     }
 }
+
+/* With fourfold flushes, a burst of large writes takes over 300 MiB. */
+TEST(bins, flushes_grow_only_with_enough_memory)
+{
+    const uint64_t mib = 1 << 20, keys = 100000, room = 2048 * mib;
+    EXPECT_INT(flush_scale_for(keys, room, 256 * mib), 1);
+    EXPECT_INT(flush_scale_for(keys, room, 1024 * mib), 2);
+    EXPECT_INT(flush_scale_for(keys, room, 8192 * mib), 4);
+    EXPECT_INT(flush_scale_for(keys, 100 * mib, 8192 * mib), 1);
+    EXPECT_INT(flush_scale_for(1000, room, 8192 * mib), 1);
+}
