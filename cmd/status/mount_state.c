@@ -80,18 +80,9 @@ static bool name_holders(const struct buf *holders, bool are_ended,
     return count > 0;
 }
 
-void mount_state_check(const struct machine *m, struct overview *o)
+void mount_state_check_abandoned(struct overview *o)
 {
-    char data[PATH_MAX], mount[PATH_MAX];
-    const char *const states[] = {settings_data_dir(m, data),
-                                  machine_mount_state(m, mount)};
-    scoped_buf holders = {0}, paused = {0}, ended = {0}, abandoned = {0};
-    for (size_t i = 0; i < count_of(states); i++) {
-        if (states[i][0] != '\0') {
-            check_unsaved(states[i], o);
-            holder_log_read(states[i], &holders);
-        }
-    }
+    scoped_buf abandoned = {0};
     if (holder_log_name_abandoned(&abandoned)) {
         overview_add_problem(
             o, SEVERITY_WARNING, "lock_holder_abandoned",
@@ -99,6 +90,20 @@ void mount_state_check(const struct machine *m, struct overview *o)
             "machine: %s\nstart keelfs, which kills them, or end them with "
             "'kill -9'",
             buf_text(&abandoned));
+    }
+}
+
+void mount_state_check(const struct machine *m, struct overview *o)
+{
+    char data[PATH_MAX], mount[PATH_MAX];
+    const char *const states[] = {settings_data_dir(m, data),
+                                  machine_mount_state(m, mount)};
+    scoped_buf holders = {0}, paused = {0}, ended = {0};
+    for (size_t i = 0; i < count_of(states); i++) {
+        if (states[i][0] != '\0') {
+            check_unsaved(states[i], o);
+            holder_log_read(states[i], &holders);
+        }
     }
     if (name_holders(&holders, false, &paused)) {
         overview_add_problem(

@@ -7,5 +7,8 @@
 #include "cmd/local/local_machine.h"
 
 void mount_state_check(const struct machine *m, struct overview *o);
+/* Names the processes that a dead keelfs has left paused. It needs no state
+ * directory. */
+void mount_state_check_abandoned(struct overview *o);
 
 #endif

@@ -279,6 +279,10 @@ def status_and_locks_name_a_paused_and_an_ended_holder(base):
         expect("lock_holder_abandoned" not in problems(), "a holder counts as abandoned beside its mount")
         n1.stop(signal.SIGKILL)
         expect("process %d" % left.pid() in problems()["lock_holder_abandoned"], "status names no abandoned holder")
+        with open(rig.keelfs(), "rb") as program:  # the user may not be able to reach its directory
+            command = ["/proc/self/fd/%d" % program.fileno(), "status", "--endpoints", n1.url, "--command-timeout=1s"]
+            said = subprocess.run(command, pass_fds=[program.fileno()], user=65534, capture_output=True, text=True).stdout
+        expect("keelfs has died" in said, "an ordinary user's status names no abandoned holder: " + said)
         left.process.kill()
         os.kill(left.pid(), signal.SIGKILL)
 
