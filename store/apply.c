@@ -132,7 +132,8 @@ unsigned store_format(const struct store *s)
     return state_command_format(&s->state.records);
 }
 
-enum status format_seen(struct store *s, uint8_t format, struct fault *reterr)
+enum status store_raise_format(struct store *s, uint8_t format,
+                               struct fault *reterr)
 {
     return format <= store_format(s)
                ? ST_OK
@@ -226,7 +227,7 @@ static enum status begin(struct store *s, uint64_t index, uint64_t term,
             (unsigned long long)index);
     }
     ret->stamp = c->stamp;
-    st = format_seen(s, c->format, reterr);
+    st = store_raise_format(s, c->format, reterr);
     if (st == ST_OK && in_steps && needs_steps(s, c)) {
         st = command_decode(arena_copy(&s->outcome_arena, command),
                             &s->outcome_arena, c); /* may be gone then */

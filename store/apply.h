@@ -52,9 +52,6 @@ static inline int64_t apply_time_after(const struct apply *a, int64_t earlier)
  * The command's format decides, not the store's: a member that does not know
  * the rule then refuses the command instead of applying it differently. */
 #define FORMAT_TIMES 3
-/* The store holds something of that format from now on. */
-enum status format_seen(struct store *s, uint8_t format,
-                        struct fault *reterr) MUST_USE;
 
 /* The number of a new piece of a value: of its entry, and the place in that. */
 static inline uint64_t apply_piece_id(struct apply *a)

@@ -74,6 +74,7 @@ static void add_snapshot(struct buf *to, const struct raft_snapshot *s)
     add_ids(to, 3, c->voters_outgoing, c->voters_outgoing_count);
     add_ids(to, 4, c->learners_next, c->learners_next_count);
     wire_add_number(to, 5, c->auto_leave);
+    wire_add_number(to, 6, c->witness);
     wire_end(to, mark);
     if (s->data != NULL) {
         wire_add_element(to, 4, payload_bytes(s->data));
@@ -289,6 +290,7 @@ static MUST_USE enum status take_ids(struct ids *to, const struct wire_field *f,
 
 static MUST_USE enum status take_conf(struct bytes from, struct ids sets[4],
                                       bool *ret_auto_leave,
+                                      uint64_t *ret_witness,
                                       struct fault *reterr)
 {
     struct wire_reader r = wire_reader_of(from);
@@ -300,6 +302,9 @@ static MUST_USE enum status take_conf(struct bytes from, struct ids sets[4],
         } else if (f.number == 5) {
             r.failed = f.type != WIRE_VARINT;
             *ret_auto_leave = f.value != 0;
+        } else if (f.number == 6) {
+            r.failed = f.type != WIRE_VARINT;
+            *ret_witness = f.value;
         }
         if (r.failed) {
             break;
@@ -315,7 +320,7 @@ static MUST_USE enum status take_snapshot(struct bytes from,
     struct wire_reader r = wire_reader_of(from);
     struct wire_field f;
     struct ids sets[4] = {{.count = 0}};
-    uint64_t index = 0, term = 0;
+    uint64_t index = 0, term = 0, witness = RAFT_NONE;
     struct bytes data = BYTES_NONE;
     bool has_data = false, has_conf = false, auto_leave = false;
     enum status st = ST_OK;
@@ -328,8 +333,9 @@ static MUST_USE enum status take_snapshot(struct bytes from,
             term = f.value;
             break;
         case 3:
-            st = has_conf ? invalid(reterr, "a snapshot")
-                          : take_conf(f.bytes, sets, &auto_leave, reterr);
+            st = has_conf
+                     ? invalid(reterr, "a snapshot")
+                     : take_conf(f.bytes, sets, &auto_leave, &witness, reterr);
             has_conf = true;
             break;
         case 4:
@@ -353,6 +359,7 @@ static MUST_USE enum status take_snapshot(struct bytes from,
         .learners_next = sets[3].list,
         .learners_next_count = sets[3].count,
         .auto_leave = auto_leave,
+        .witness = witness,
     };
     struct payload *held = has_data ? payload_copy_of(data) : NULL;
     *ret = raft_snapshot_new(index, term, &conf, held);

@@ -34,7 +34,7 @@ void replica_hasten(struct replica *r)
 {
     size_t before;
     if (r->leader_was_known || raft_leader(r->raft) != RAFT_NONE ||
-        r->options.connected_ms == NULL ||
+        r->options.connected_ms == NULL || replica_awaits_witness(r) ||
         !membership_is_voter(r->membership, r->options.member_id)) {
         return;
     }

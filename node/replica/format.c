@@ -6,7 +6,8 @@
  *
  * STORE_OWNERS_FORMAT also waits for a change of that setting (owners.c), so
  * that other clusters can go back to a release without it. STORE_BINS_FORMAT
- * belongs to a member's file, and no command is proposed in it. */
+ * belongs to a member's file, and STORE_WITNESS_FORMAT comes with the
+ * membership change that sets a witness. */
 
 #include "node/replica/members/membership.h"
 #include "node/replica/replica_internal.h"

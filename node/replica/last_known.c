@@ -68,7 +68,7 @@ static bool too_many_have_failed(const struct replica *r)
         left += !has_failed(&r->contact, conf->voters[i]) ||
                 replica_is_connected(r, conf->voters[i]);
     }
-    return left <= conf->voters_count / 2;
+    return left <= conf->voters_count / 2 && !replica_may_get_witness(r);
 }
 
 void replica_note_leader_contact(struct replica *r)

@@ -46,7 +46,7 @@ static bool has_quick_links(const struct replica *r)
     for (size_t i = 0; i < c->voters_count; i++) {
         quick += pace_link_is_quick(r, c->voters[i]);
     }
-    return quick > c->voters_count / 2;
+    return quick > c->voters_count / 2 || raft_leads_alone(r->raft);
 }
 
 bool pace_admits(const struct replica *r, uint64_t batched)
@@ -136,7 +136,7 @@ static uint64_t quorum_backlog(const struct replica *r)
         }
         sorted[at] = bytes;
     }
-    return sorted[c->voters_count / 2];
+    return raft_leads_alone(r->raft) ? 0 : sorted[c->voters_count / 2];
 }
 
 void pace_turn(struct replica *r)

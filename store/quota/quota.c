@@ -129,7 +129,7 @@ enum status quota_recount(struct store *s, struct fault *reterr)
     }
     const struct quota_table t = quota_table_of(buf_bytes(&saved));
     enum status outcome = t.count > 0 ? ST_OK : ST_INVALID;
-    enum status st = format_seen(s, STORE_QUOTAS_FORMAT, reterr);
+    enum status st = store_raise_format(s, STORE_QUOTAS_FORMAT, reterr);
     if (st == ST_OK) {
         st = store_set_record(s, STORE_QUOTAS_RECORD, BYTES_NONE, reterr);
     }

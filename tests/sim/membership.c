@@ -288,6 +288,8 @@ static void done(struct kv_call *call)
         break;
     case ADMIN_MEMBER_UPDATE:
     case ADMIN_MEMBER_CHANGE:
+    case ADMIN_MEMBER_SET_WITNESS:
+    case ADMIN_MEMBER_REMOVE_WITNESS:
         break;
     }
 }

@@ -29,6 +29,7 @@ void membership_conf_set(struct membership_conf *to,
     to->next_count =
         copy_ids(to->next, from->learners_next, from->learners_next_count);
     to->auto_leave = from->auto_leave;
+    to->witness = from->witness;
 }
 
 struct raft_conf_state membership_conf_view(const struct membership_conf *c)
@@ -41,7 +42,8 @@ struct raft_conf_state membership_conf_view(const struct membership_conf *c)
                                     .voters_outgoing_count = c->outgoing_count,
                                     .learners_next = c->next,
                                     .learners_next_count = c->next_count,
-                                    .auto_leave = c->auto_leave};
+                                    .auto_leave = c->auto_leave,
+                                    .witness = c->witness};
 }
 
 static bool is_in(const uint64_t *ids, size_t count, uint64_t id)
@@ -185,10 +187,28 @@ static enum status check_urls(const struct membership *m,
 
 /* --- changes --- */
 
+bool membership_changes_witness(const struct membership_change *c)
+{
+    return c->op == MEMBERSHIP_SET_WITNESS ||
+           c->op == MEMBERSHIP_REMOVE_WITNESS;
+}
+
 bool membership_changes_conf(const struct membership_change *c)
 {
     return c->op == MEMBERSHIP_ADD || c->op == MEMBERSHIP_REMOVE ||
-           c->op == MEMBERSHIP_PROMOTE;
+           c->op == MEMBERSHIP_PROMOTE || membership_changes_witness(c);
+}
+
+static enum raft_conf_change_type raft_type(const struct membership_change *c)
+{
+    if (c->op == MEMBERSHIP_REMOVE || c->op == MEMBERSHIP_REMOVE_WITNESS) {
+        return RAFT_REMOVE_NODE;
+    }
+    if (c->op == MEMBERSHIP_SET_WITNESS) {
+        return RAFT_SET_WITNESS;
+    }
+    return c->op == MEMBERSHIP_ADD && c->is_learner ? RAFT_ADD_LEARNER_NODE
+                                                    : RAFT_ADD_NODE;
 }
 
 bool membership_to_raft(const struct membership_change *changes, size_t count,
@@ -203,19 +223,41 @@ bool membership_to_raft(const struct membership_change *changes, size_t count,
             return false;
         }
         ret->changes[i].node = c->id;
-        ret->changes[i].type = c->op == MEMBERSHIP_REMOVE ? RAFT_REMOVE_NODE
-                               : c->op == MEMBERSHIP_ADD && c->is_learner
-                                   ? RAFT_ADD_LEARNER_NODE
-                                   : RAFT_ADD_NODE;
+        ret->changes[i].type = raft_type(c);
     }
     return count > 0;
+}
+
+static bool is_free(const struct membership *m, uint64_t id)
+{
+    return id != RAFT_NONE && id < RAFT_APPLY_THREAD &&
+           membership_find(m, id) == NULL && !membership_was_removed(m, id);
+}
+
+static bool is_witness_text(struct bytes text)
+{
+    return text.size > 0 && text.size <= MEMBERSHIP_WITNESS_TEXT_MAX &&
+           memchr(text.data, 0, text.size) == NULL;
+}
+
+static enum status check_witness(const struct membership *m,
+                                 const struct membership_change *c)
+{
+    if (c->op == MEMBERSHIP_REMOVE_WITNESS) {
+        return c->id == m->witness.id && c->id != RAFT_NONE
+                   ? ST_OK
+                   : ST_MEMBER_NOT_FOUND;
+    }
+    return is_free(m, c->id) && is_witness_text(c->peer_urls) &&
+                   is_witness_text(c->name)
+               ? ST_OK
+               : ST_INVALID;
 }
 
 static enum status check_add(const struct membership *m,
                              const struct membership_change *c)
 {
-    if (c->id == RAFT_NONE || c->id >= RAFT_APPLY_THREAD ||
-        membership_find(m, c->id) != NULL || membership_was_removed(m, c->id)) {
+    if (!is_free(m, c->id) || c->id == m->witness.id) {
         return ST_MEMBER_EXISTS;
     }
     if (m->count == MEMBERSHIP_MAX) {
@@ -230,12 +272,17 @@ enum status membership_check(const struct membership *m,
     if (c->op == MEMBERSHIP_ADD) {
         return check_add(m, c);
     }
+    if (membership_changes_witness(c)) {
+        return check_witness(m, c);
+    }
     if (membership_find(m, c->id) == NULL) {
         return ST_MEMBER_NOT_FOUND;
     }
     switch (c->op) {
     case MEMBERSHIP_ADD:
     case MEMBERSHIP_REMOVE:
+    case MEMBERSHIP_SET_WITNESS:
+    case MEMBERSHIP_REMOVE_WITNESS:
         return ST_OK;
     case MEMBERSHIP_PROMOTE:
         return membership_is_learner(m, c->id) ? ST_OK : ST_MEMBER_NOT_LEARNER;
@@ -315,6 +362,16 @@ bool membership_add_first(struct membership *m,
 
 void membership_apply(struct membership *m, const struct membership_change *c)
 {
+    if (membership_changes_witness(c)) {
+        struct membership_witness *w = &m->witness;
+        *w = (struct membership_witness){};
+        if (c->op == MEMBERSHIP_SET_WITNESS) {
+            w->id = c->id;
+            set_text(w->address, sizeof w->address, c->peer_urls);
+            set_text(w->key, sizeof w->key, c->name);
+        }
+        return;
+    }
     struct membership_member *of = NULL;
     if (c->op == MEMBERSHIP_ADD) {
         of = insert(m, c->id);
@@ -335,6 +392,8 @@ void membership_apply(struct membership *m, const struct membership_change *c)
         remove_member(m, c->id);
         break;
     case MEMBERSHIP_PROMOTE:
+    case MEMBERSHIP_SET_WITNESS:
+    case MEMBERSHIP_REMOVE_WITNESS:
         break;
     case MEMBERSHIP_UPDATE:
         set_text(of->peer_urls, sizeof of->peer_urls, c->peer_urls);

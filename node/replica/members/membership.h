@@ -49,13 +49,25 @@ struct membership_conf {
         outgoing[RAFT_MEMBERS_MAX], next[RAFT_MEMBERS_MAX];
     size_t voters_count, learners_count, outgoing_count, next_count;
     bool auto_leave;
+    uint64_t witness;
 };
 struct raft_conf_state membership_conf_view(const struct membership_conf *c);
 void membership_conf_set(struct membership_conf *to,
                          const struct raft_conf_state *from);
 
+#define MEMBERSHIP_WITNESS_TEXT_MAX 300 /* bytes of its address or key */
+
+/* The cluster's witness. It stays here when a change of the voters takes it
+ * out of Raft's configuration, so that the leader can put it back. */
+struct membership_witness {
+    uint64_t id;                                   /* 0: there is none */
+    char address[MEMBERSHIP_WITNESS_TEXT_MAX + 1]; /* "host:port" */
+    char key[MEMBERSHIP_WITNESS_TEXT_MAX + 1];     /* the pin of its key */
+};
+
 struct membership {
     struct membership_conf conf;
+    struct membership_witness witness;
     struct membership_member members[MEMBERSHIP_MAX];
     size_t count;
     uint64_t removed[MEMBERSHIP_REMOVED_MAX]; /* the oldest first */
@@ -95,8 +107,11 @@ enum membership_op {
     MEMBERSHIP_ADD = 1,    /* id, peer_urls, is_learner */
     MEMBERSHIP_REMOVE = 2, /* id */
     MEMBERSHIP_PROMOTE = 3,
-    MEMBERSHIP_UPDATE = 4, /* id, peer_urls */
-    MEMBERSHIP_PUBLISH = 5 /* id, name, client_urls */
+    MEMBERSHIP_UPDATE = 4,  /* id, peer_urls */
+    MEMBERSHIP_PUBLISH = 5, /* id, name, client_urls */
+    /* id, its address in peer_urls, its key in name; replaces an earlier one */
+    MEMBERSHIP_SET_WITNESS = 6,
+    MEMBERSHIP_REMOVE_WITNESS = 7 /* id */
 };
 /* Borrowed texts; URLs are joined by ','. */
 struct membership_change {
@@ -105,6 +120,7 @@ struct membership_change {
     bool is_learner;
     struct bytes name, peer_urls, client_urls;
 };
+bool membership_changes_witness(const struct membership_change *c);
 /* Whether it needs a change of raft's configuration. */
 bool membership_changes_conf(const struct membership_change *c);
 /* As raft wants them; false: one of them changes no configuration. */

@@ -7,6 +7,8 @@
 /* Commands of the store begin with their format, which is small. */
 #define COMMAND_FORMAT 0xc1
 #define RECORD_FORMAT  1
+/* The record of a cluster with a witness has this format, and more fields. */
+#define WITNESS_RECORD_FORMAT 2
 
 /* --- commands --- */
 
@@ -37,7 +39,7 @@ void membership_encode(const struct membership_stamp *stamp,
 
 static bool op_is_known(uint8_t op)
 {
-    return op >= MEMBERSHIP_ADD && op <= MEMBERSHIP_PUBLISH;
+    return op >= MEMBERSHIP_ADD && op <= MEMBERSHIP_REMOVE_WITNESS;
 }
 
 enum status membership_decode(struct bytes from, struct membership_stamp *ret,
@@ -95,7 +97,8 @@ static size_t read_ids(struct reader *r, uint64_t *to, size_t count_max)
 void membership_write(const struct membership *m, struct buf *to)
 {
     const struct membership_conf *c = &m->conf;
-    write_u8(to, RECORD_FORMAT);
+    const bool has_witness = m->witness.id != RAFT_NONE;
+    write_u8(to, has_witness ? WITNESS_RECORD_FORMAT : RECORD_FORMAT);
     write_varint(to, m->changed_index);
     write_varint(to, m->ignored_index);
     write_ids(to, c->voters, c->voters_count);
@@ -113,6 +116,12 @@ void membership_write(const struct membership *m, struct buf *to)
         write_sized(to, bytes_of(of->client_urls));
     }
     write_ids(to, m->removed, m->removed_count);
+    if (has_witness) {
+        write_u64(to, m->witness.id);
+        write_u8(to, c->witness != RAFT_NONE);
+        write_sized(to, bytes_of(m->witness.address));
+        write_sized(to, bytes_of(m->witness.key));
+    }
 }
 
 static void read_text(struct reader *r, char *to, size_t size)
@@ -136,6 +145,17 @@ static void read_member(struct reader *r, struct membership_member *to)
     read_text(r, to->client_urls, sizeof to->client_urls);
 }
 
+static void read_witness(struct reader *r, struct membership *to)
+{
+    struct membership_witness *w = &to->witness;
+    w->id = read_u64(r);
+    to->conf.witness = read_u8(r) != 0 ? w->id : RAFT_NONE;
+    read_text(r, w->address, sizeof w->address);
+    read_text(r, w->key, sizeof w->key);
+    r->failed |= w->id == RAFT_NONE || w->id >= RAFT_APPLY_THREAD ||
+                 membership_find(to, w->id) != NULL;
+}
+
 enum status membership_read(struct bytes from, struct membership *ret)
 {
     struct reader r = reader_of(from);
@@ -150,7 +170,9 @@ enum status membership_read(struct bytes from, struct membership *ret)
     c->auto_leave = read_u8(&r) != 0;
     const uint64_t count = read_varint(&r);
     ret->count = 0;
-    if (!reader_ok(&r) || format != RECORD_FORMAT || count > MEMBERSHIP_MAX) {
+    const bool is_known =
+        format == RECORD_FORMAT || format == WITNESS_RECORD_FORMAT;
+    if (!reader_ok(&r) || !is_known || count > MEMBERSHIP_MAX) {
         return ST_INVALID;
     }
     for (size_t i = 0; i < count && reader_ok(&r); i++) {
@@ -167,6 +189,11 @@ enum status membership_read(struct bytes from, struct membership *ret)
         if (membership_find(ret, ret->removed[i]) != NULL) {
             return ST_INVALID; /* M1 */
         }
+    }
+    ret->witness = (struct membership_witness){};
+    c->witness = RAFT_NONE;
+    if (format == WITNESS_RECORD_FORMAT) {
+        read_witness(&r, ret);
     }
     return reader_done(&r) ? ST_OK : ST_INVALID;
 }

@@ -249,6 +249,7 @@ enum status replica_force_alone(struct replica *r, uint64_t last_index,
     count_undone_adds(r, before);
     free(before);
     m->conf = (struct membership_conf){.voters = {self}, .voters_count = 1};
+    m->witness = (struct membership_witness){}; /* it knows the old history */
     m->ignored_index = last_index;
     m->changed_index = last_index > 0 ? last_index : 1;
     return replica_keep_membership(r, reterr);
@@ -278,7 +279,12 @@ static void say(const struct membership *m, const struct membership_change *c)
         [MEMBERSHIP_REMOVE] = "was removed",
         [MEMBERSHIP_PROMOTE] = "was promoted to a voting member",
         [MEMBERSHIP_UPDATE] = "changed its peer URLs"};
-    if (c->op == MEMBERSHIP_ADD) {
+    if (c->op == MEMBERSHIP_SET_WITNESS) {
+        log_info("the cluster's witness is at %.*s", (int)c->peer_urls.size,
+                 (const char *)c->peer_urls.data);
+    } else if (c->op == MEMBERSHIP_REMOVE_WITNESS) {
+        log_info("the cluster's witness was removed");
+    } else if (c->op == MEMBERSHIP_ADD) {
         log_info("member %llx was added%s, at %.*s", (unsigned long long)c->id,
                  c->is_learner ? " as a learner" : "", (int)c->peer_urls.size,
                  (const char *)c->peer_urls.data);
@@ -322,7 +328,11 @@ static enum status take_over(struct replica *r, uint64_t index,
     }
     note_removal(r);
     r->members_changed = true;
-    return write_record(r, reterr);
+    const enum status st =
+        r->membership->witness.id != RAFT_NONE
+            ? store_raise_format(r->store, STORE_WITNESS_FORMAT, reterr)
+            : ST_OK;
+    return st == ST_OK ? write_record(r, reterr) : st;
 }
 
 void replica_watch_members(struct replica *r)

@@ -158,10 +158,27 @@ static enum status judge_together(const struct replica *r,
 static enum status judge_one(const struct replica *r,
                              const struct membership_change *c)
 {
-    if (c->op == MEMBERSHIP_PROMOTE || !r->options.strict) {
+    if (c->op == MEMBERSHIP_PROMOTE || membership_changes_witness(c) ||
+        !r->options.strict) {
         return ST_OK;
     }
     return c->op == MEMBERSHIP_ADD ? judge_add(r, c) : judge_remove(r, c);
+}
+
+static enum status judge_for_witness(const struct replica *r,
+                                     const struct membership_change *c)
+{
+    if (c->op == MEMBERSHIP_SET_WITNESS) {
+        return replica_format_up_to(r, STORE_WITNESS_FORMAT) <
+                       STORE_WITNESS_FORMAT
+                   ? ST_OLD_MEMBER
+                   : ST_OK;
+    }
+    /* Without either of these, the cluster would stop. */
+    const bool is_needed =
+        c->op == MEMBERSHIP_REMOVE_WITNESS ||
+        (c->op == MEMBERSHIP_REMOVE && c->id == r->options.member_id);
+    return is_needed && raft_leads_alone(r->raft) ? ST_UNHEALTHY : ST_OK;
 }
 
 enum status replica_judge(const struct replica *r,
@@ -171,6 +188,9 @@ enum status replica_judge(const struct replica *r,
     *scratch = *r->membership;
     enum status st = membership_apply_all(scratch, changes, count);
     free(scratch);
+    for (size_t i = 0; i < count && st == ST_OK; i++) {
+        st = judge_for_witness(r, &changes[i]);
+    }
     if (st == ST_OK) {
         st = judge_limits(r, changes, count);
     }

@@ -176,7 +176,9 @@ static const enum membership_op ops[] = {
     [ADMIN_MEMBER_ADD] = MEMBERSHIP_ADD,
     [ADMIN_MEMBER_REMOVE] = MEMBERSHIP_REMOVE,
     [ADMIN_MEMBER_UPDATE] = MEMBERSHIP_UPDATE,
-    [ADMIN_MEMBER_PROMOTE] = MEMBERSHIP_PROMOTE};
+    [ADMIN_MEMBER_PROMOTE] = MEMBERSHIP_PROMOTE,
+    [ADMIN_MEMBER_SET_WITNESS] = MEMBERSHIP_SET_WITNESS,
+    [ADMIN_MEMBER_REMOVE_WITNESS] = MEMBERSHIP_REMOVE_WITNESS};
 
 static void encode_several(struct replica *r,
                            const struct membership_stamp *stamp,
@@ -240,6 +242,11 @@ void replica_encode_members(struct replica *r, const struct pending *p)
     }
     if (call == &r->publish) {
         c = own_words(r);
+    } else if (call->op == ADMIN_MEMBER_SET_WITNESS) {
+        c = (struct membership_change){.op = ops[call->op],
+                                       .id = call->id,
+                                       .name = call->witness_key,
+                                       .peer_urls = call->witness_address};
     } else {
         if (call->op == ADMIN_MEMBER_ADD) {
             call->id = new_id(r, call->peer_urls, call->peer_urls_count);
@@ -337,12 +344,40 @@ static bool may_lead_one(const struct replica *r)
     return s.committed_in_term && s.applied >= s.hard.commit && !s.is_joint;
 }
 
+/* Every change of the voters takes the witness out of Raft's configuration.
+ * The leader puts it back when there are two voters again. */
+static void restore_witness(struct replica *r)
+{
+    const struct membership *m = r->membership;
+    const bool is_due = m->witness.id != m->conf.witness &&
+                        m->conf.voters_count == 2 && !r->order_out;
+    if (!is_due || !may_lead_one(r)) {
+        return;
+    }
+    const struct membership_stamp nobody = {};
+    const struct membership_change c = {.op = MEMBERSHIP_SET_WITNESS,
+                                        .id = m->witness.id,
+                                        .name = bytes_of(m->witness.key),
+                                        .peer_urls =
+                                            bytes_of(m->witness.address)};
+    buf_clear(&r->command);
+    membership_encode(&nobody, &c, 1, &r->command);
+    if (propose(r, buf_bytes(&r->command), &c, 1) == ST_OK) {
+        r->order_out = true;
+        r->order_ticket = nobody.ticket;
+        r->order_member = nobody.member;
+    }
+}
+
 void replica_lead_orders(struct replica *r)
 {
     const uint64_t term = raft_term(r->raft);
     if (!replica_leads(r) || term != r->order_term) {
         r->order_out = r->hands_on = false;
         r->order_term = term;
+    }
+    if (list_is_empty(&r->orders)) {
+        restore_witness(r);
     }
     if (list_is_empty(&r->orders) || !may_lead_one(r)) {
         return;
