@@ -66,11 +66,13 @@ static struct {
     struct hold hold;
     struct offline offline;
     bool is_settled; /* the last round has found every holder paused */
-    /* The next process may have continued the holders just before this one
-     * paused them, so it is for this one to continue them. */
+    /* This keeper paused the holders at about the time when the mount's next
+     * process started. That process may not know of the pause, so the keeper
+     * must stay until it has continued the holders itself. */
     bool has_paused_late;
-    /* By job_now_ns(). The first is the lease's last confirmed renewal, which
-     * is moved forward for the time in which no lease runs. */
+    /* These times are by job_now_ns(). renewed_ns is the lease's last confirmed
+     * renewal. With --vital, it moves forward while the member is stopped,
+     * because no lease can expire then. */
     int64_t renewed_ns;
     int64_t tick_ns, round_ns, search_ns;
     int64_t lost_ns;    /* when the lease was found to have ended, or 0 */
@@ -121,7 +123,8 @@ static void decide(int64_t now_ns, bool is_overdue)
     if (keeper.is_vital && !is_member_running()) {
         keeper.renewed_ns += now_ns - keeper.tick_ns;
     }
-    /* Losses concern single files, whose holders fs_kept_follow() kills. */
+    /* is_lost stays false, because `hold` covers all files. A loss is noted for
+     * each file, and fs_kept_follow() kills that file's holders. */
     const struct hold_facts facts = {
         .now_ns = now_ns,
         .lease = {keeper.renewed_ns, keeper.locks.lasts_ns},
@@ -146,7 +149,8 @@ static void pause_holders(int64_t now_ns)
     keeper.round_ns = now_ns + (keeper.is_settled ? SETTLED_NS : ROUND_NS);
 }
 
-/* Whether the next process of the mount looks after the holders. */
+/* Returns true once the mount's next process is responsible for the holders, so
+ * that this keeper may exit. */
 static bool is_relieved(void)
 {
     return keeper.state == RELIEVED &&
@@ -300,7 +304,9 @@ static void keep(void)
         service_wait(&keeper.service, NEVER_NS);
     }
     if (!has_holders()) {
-        fs_paused_resume(&keeper.locks.paused); /* what they have left */
+        /* The holders have exited, but their descendants may still be
+         * paused. */
+        fs_paused_resume(&keeper.locks.paused);
     }
     if (keeper.state == KEEPING) {
         release();

@@ -20,7 +20,8 @@ static int64_t read_stamp(const char *path)
                : 0;
 }
 
-/* systemd reads the stamp only when the timer starts. */
+/* Gives the local stamp file the time of the cluster's copy, and restarts the
+ * timer, because systemd reads that file only when the timer starts. */
 static void restart_timer(const struct timer_stamp *s, const char *path)
 {
     const struct timespec at = {.tv_sec = s->stored_ns / SECOND_NS,
@@ -33,7 +34,9 @@ static void restart_timer(const struct timer_stamp *s, const char *path)
     }
 }
 
-/* A refusal is final for this term; other failures are tried again. */
+/* Returns true if the request for `key` has succeeded. If it was denied, this
+ * term makes no further requests; after other failures, the next call of
+ * timer_stamp_sync() retries. */
 static bool succeeds(struct timer_stamp *s, struct bytes key, enum status st)
 {
     if (st == ST_DENIED) {
