@@ -10,11 +10,13 @@
  * for a lock. Their size stops counting after this time, which is far longer
  * than a busy machine delays a thread. */
 #define UNUSED_NS INT64_C(10000000000)
-/* The same time if a main thread has just opened another descriptor. Such a
- * thread is in no pool, so its fstat is most likely for that descriptor. */
+/* Replaces UNUSED_NS if the fstat comes from a main thread that has just opened
+ * the guessed handle. A main thread is in no thread pool, so its fstat is most
+ * likely for the descriptor that it has opened last. */
 #define SUPERSEDED_NS INT64_C(100000000)
 
-/* A handle that a lock has outdated will never show its present size. */
+/* A handle does not count if its process has taken a lock since: its next read
+ * moves it to the newest revision, so its present size is of no use. */
 static bool is_new_reader(const struct fs_handle *h, int64_t age_max_ns)
 {
     return h->reading->awaits_stat && h->reading->read_ns == 0 &&

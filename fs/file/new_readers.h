@@ -13,9 +13,9 @@
 
 #include "fs/file/handle.h"
 
-/* Whether an fstat must leave the guessed handle at its revision. The call may
- * be for a new reader, and this handle's own fstat has given its present size.
- */
+/* Returns true if an fstat must not move the guessed handle to a later
+ * revision. The fstat may really be for another new reader, while the program
+ * still relies on the size that the guessed handle has given earlier. */
 bool fs_new_readers_hold(const struct fs_handle *guess, uint32_t thread);
 /* Returns the size for an fstat, and notes that the call was answered. */
 uint64_t fs_new_readers_stat(struct fs_handle *guess, uint32_t thread);
