@@ -6,8 +6,9 @@
 
 #include "fs/lock/victims.h"
 
-/* Also logs what a finished task has done. No other function may be called
- * while a task runs, except fs_pauser_wait() and fs_pauser_abandon(). */
+/* Returns true while a task runs; meanwhile, call no other function here but
+ * fs_pauser_wait() and fs_pauser_abandon(). Once the task has ended, this logs
+ * the holders that it has paused. */
 bool fs_pauser_is_busy(struct fs *fs);
 /* Blocks, so it is only for the start and the end of a process. */
 void fs_pauser_wait(struct fs *fs);
@@ -16,7 +17,8 @@ bool fs_pauser_has_any(struct fs *fs);
 /* Whether the last task has found every holder paused already. */
 bool fs_pauser_is_settled(struct fs *fs);
 
-/* The tasks, as in fs/proc/pause.h. The first two empty `victims`. */
+/* Each of these starts a task, which calls its counterpart in fs/proc/pause.h.
+ * Pausing and adopting take the contents of `victims`, and leave it empty. */
 void fs_pauser_pause(struct fs *fs, struct fs_victims *victims);
 void fs_pauser_adopt(struct fs *fs, struct fs_victims *victims);
 void fs_pauser_check(struct fs *fs);
