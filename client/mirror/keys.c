@@ -220,6 +220,18 @@ bool mirror_is_version(const struct mirror_entry *e, const struct kv_item *item)
              bytes_equal(payload_bytes(e->attrs), item->attrs)));
 }
 
+bool mirror_offer_value(struct mirror_keys *k, struct mirror_entry *e,
+                        const struct kv_item *item)
+{
+    const bool is_wanted = e != NULL && !mirror_has_value(e) &&
+                           mirror_is_version(e, item) &&
+                           item->value.size == e->size;
+    if (is_wanted) {
+        mirror_keep_value(k, e, item->value);
+    }
+    return is_wanted;
+}
+
 static struct mirror_entry *entry_new(struct mirror_keys *k, struct bytes key)
 {
     struct mirror_entry *e = xcalloc(1, sizeof *e + key.size);

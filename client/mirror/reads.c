@@ -125,6 +125,22 @@ void mirror_fetch(struct mirror_request *req, struct kv_keys keys,
         fetched);
 }
 
+const struct mirror_entry *
+mirror_missing_small_value(const struct mirror_request *req)
+{
+    if (req->is_txn || mirror_leasable_key(req).size == 0) {
+        return NULL;
+    }
+    const struct kv_range_spec *spec = &range_of(req)->spec;
+    const bool wants_one_value = keys_single(&spec->keys) && !spec->keys_only &&
+                                 !spec->count_only && !spec->grouped &&
+                                 !spec->authors;
+    const struct mirror_entry *e =
+        wants_one_value ? mirror_find(&req->mirror->keys, spec->keys.key)
+                        : NULL;
+    return e != NULL && !mirror_has_value(e) && e->size < LARGE_MIN ? e : NULL;
+}
+
 /* --- forwarding reads of older revisions to the cluster --- */
 
 /* Copies the items, and gives each directory the inode number that its marker

@@ -55,6 +55,10 @@ bool mirror_lacks_support(const struct mirror *m,
 
 void mirror_fetch(struct mirror_request *req, struct kv_keys keys,
                   int64_t limit);
+/* Returns the key's entry if the request is the first attempt to read one small
+ * value, and that is not cached. Otherwise returns NULL. */
+const struct mirror_entry *
+mirror_missing_small_value(const struct mirror_request *req);
 bool mirror_reads_history(const struct mirror_request *req);
 void mirror_forward_txn(struct mirror_request *req);
 bool mirror_fetches_times(struct mirror_request *req,

@@ -5,6 +5,7 @@
 import contextlib
 import errno
 import itertools
+import json
 import os
 import random
 import subprocess
@@ -36,7 +37,7 @@ def requests_for_stats(members, path):
 
 
 @contextlib.contextmanager
-def mounted(base, member, name, options="", delay_ms=0, binary=None):
+def mounted(base, member, name, options="", delay_ms=0, binary=None, arguments=()):
     with contextlib.ExitStack() as stack:
         port = int(member.url.rsplit(":", 1)[1])
         if delay_ms:
@@ -45,7 +46,7 @@ def mounted(base, member, name, options="", delay_ms=0, binary=None):
                 [sys.executable, PROXY, str(delay_ms), "%d:%d" % (port, target)], stdout=subprocess.PIPE))
             stack.callback(proxy.kill)
             proxy.stdout.readline()
-        mount = remote.Remote(base, "127.0.0.1:%d" % port, name, (rig.PATIENT + "," + options).rstrip(","))
+        mount = remote.Remote(base, "127.0.0.1:%d" % port, name, (rig.PATIENT + "," + options).rstrip(","), arguments)
         mount.binary = binary or mount.binary
         stack.callback(mount.close)
         mount.start()
@@ -160,7 +161,7 @@ def another_users_old_files_need_few_requests_and_close_at_once(base):
 
 
 @test(limit=180, soak="on a busy machine, the lease ends during the read")
-def reading_a_changed_file_takes_three_requests_at_any_depth(base):
+def reading_a_changed_file_takes_two_requests_at_any_depth(base):
     def is_cheap():
         time.sleep(2.2)  # until the leader has forgotten the last read
         before, began = total(members, *words), time.monotonic()
@@ -169,13 +170,66 @@ def reading_a_changed_file_takes_three_requests_at_any_depth(base):
         time.sleep(0.02)  # until the reader has the event
         expect_equal(calls.read(r + path), value)
         is_recent = time.monotonic() - began < 0.25
-        return is_recent and total(members, *words) - before <= 1 + 3  # the put, and the read
+        return is_recent and total(members, *words) - before <= 1 + 2  # the put, and the read
 
     path, words = "/a/b/c/d/e/f/g/file", ("grpc_server_started_total", '"etcdserverpb.KV"')
     with cluster.running(cluster.members_of(base, 1)) as members, mounted(base, members[0], "r", "", 5) as r:
         put(members[0], path)
         calls.read(r + path)
-        tap.wait_until(is_cheap, 60, "a read with at most three requests")
+        tap.wait_until(is_cheap, 60, "a read with at most two requests")
+
+
+@test(limit=180)
+def a_small_value_comes_with_the_revision_of_its_open(base):
+    """Without leases, the number of requests does not depend on time."""
+    def requests_for(call):
+        words = ("grpc_server_started_total", '"Range"')
+        before = total(members, *words)
+        call(r + "/file")
+        return total(members, *words) - before
+
+    def logged_reads():
+        put(members[0], "/last")
+        tap.wait_until(lambda: b'"/last"' in calls.read(log), 60, "the end of the access log")
+        return sum(record.get("key") == "/file" and record.get("op") == "read" and record["values"]
+                   for record in map(json.loads, calls.read(log).splitlines()))
+
+    members, log = cluster.members_of(base, 2, ("--read-leases=false",)), base + "/access.log"
+    members[0].arguments = [*members[0].arguments, "--access-log", log]
+    with cluster.running(members), mounted(base, members[0], "r") as r:
+        for size, further in ((1, 0), (65535, 0), (65536, 1)):
+            put(members[0], "/file", "x" * size)
+            os.stat(r + "/file")
+            changed = requests_for(lambda path: expect_equal(calls.read(path), b"x" * size))
+            expect_equal(changed, requests_for(calls.read) + further, "requests for %d new bytes" % size)
+        put(members[0], "/file", "never opened")
+        os.stat(r + "/file")
+        expect_equal(logged_reads(), 3, "reads of the value in the access log")
+
+
+@test(limit=180)
+def a_changed_file_that_is_denied_stays_unread(base):
+    """The file is opened through a descriptor, so that no look-up meets the refusal first."""
+    def ctl(words):
+        remote.run("--endpoints", members[0].url, "--command-timeout", "60s", "--user", "root:pw", *words.split(), check=True)
+
+    with cluster.running(cluster.members_of(base, 1, ("--bcrypt-cost", "4"))) as members:
+        for words in ("user add root:pw", "user grant-role root root", "user add web:pw", "role add web",
+                      "user grant-role web web", "role grant-permission web read /app/ --prefix", "put /app/file old",
+                      "auth enable"):
+            ctl(words)
+        with mounted(base, members[0], "r", "prefix=/app/", arguments=("--user", "web:pw")) as r, \
+                contextlib.ExitStack() as stack:
+            descriptor = os.open(r + "/file", os.O_PATH)
+            stack.callback(os.close, descriptor)
+            ctl("put /app/file secret")
+            expect_equal(os.stat(r + "/file").st_size, len("secret"))
+            ctl("role revoke-permission web /app/ --prefix")
+            ctl("role grant-permission web read /app/")  # the key with which the mount asks for the revision
+            expect_equal(calls.errno_of(calls.read, "/proc/self/fd/%d" % descriptor), "EACCES")
+            ctl("role grant-permission web read /app/ --prefix")
+            tap.wait_until(lambda: calls.errno_of(calls.read, r + "/file") == "ok", 60, "a read after the new grant")
+            expect_equal(calls.read(r + "/file"), b"secret")
 
 
 @test(limit=180)
