@@ -40,7 +40,7 @@ def the_examples_of_the_reference_pages_work(base):
            ("guides/REMOTE.md", "Mounting by hand"))
 
 
-@test(limit=300, needs=("ip", "unshare", "curl", "jq", "flock"))
+@test(limit=300, needs=("ip", "unshare", "curl", "jq", "flock", "runuser", "setfattr"))
 def the_answers_and_the_daily_tasks_work(base):
     follow(base, "getting-started/QUESTIONS.md", "operations/MONITORING.md", "operations/HISTORY.md",
            "operations/SECURITY.md", "operations/OUTAGES.md")
