@@ -92,11 +92,14 @@ static void probe(struct replica *r)
     send_request(r, active_id(r), &r->witness.probe);
 }
 
+static bool asks_for_vote(const struct raft_message *m)
+{
+    return m->type == RAFT_MSG_PRE_VOTE || m->type == RAFT_MSG_VOTE;
+}
+
 void replica_send(struct replica *r, struct raft_message *take)
 {
-    const bool asks_for_vote =
-        take->type == RAFT_MSG_PRE_VOTE || take->type == RAFT_MSG_VOTE;
-    if (!asks_for_vote || take->to != r->membership->conf.witness) {
+    if (!asks_for_vote(take) || take->to != r->membership->conf.witness) {
         r->options.send(r->options.host, take);
         return;
     }
@@ -269,11 +272,26 @@ void replica_hear_witness(struct replica *r, uint64_t witness,
 
 /* --- for the rest of the member --- */
 
+/* This stays true if the contact is lost, since a commit is for ever. */
+static bool lacks_commit(const struct replica *r,
+                         struct raft_witness_position last)
+{
+    return r->witness.id == active_id(r) &&
+           raft_witness_ends_before(last, r->witness.response.record.committed);
+}
+
 bool replica_is_outdated(const struct replica *r)
 {
-    return contact(r) == WITNESS_CONTACT_OK &&
-           raft_witness_ends_before(last_position(r),
-                                    r->witness.response.record.committed);
+    return active_id(r) != RAFT_NONE && lacks_commit(r, last_position(r));
+}
+
+bool replica_ignores_for_witness(const struct replica *r,
+                                 const struct raft_message *m)
+{
+    const struct raft_witness_position last = {.term = m->log_term,
+                                               .index = m->index};
+    const bool claims_to_be_witness = m->from == r->membership->conf.witness;
+    return claims_to_be_witness || (asks_for_vote(m) && lacks_commit(r, last));
 }
 
 bool replica_awaits_witness(const struct replica *r)

@@ -25,6 +25,10 @@ void replica_turn_witness(struct replica *r);
 
 /* Whether the witness has reported a committed entry that this log lacks. */
 bool replica_is_outdated(const struct replica *r);
+/* Whether a peer's message must be dropped: it asks for a vote with such a log,
+ * or it claims to come from the witness. */
+bool replica_ignores_for_witness(const struct replica *r,
+                                 const struct raft_message *m);
 /* Whether the witness is in use, and has neither responded nor failed to. */
 bool replica_awaits_witness(const struct replica *r);
 /* Whether the witness would elect this member, or has not said otherwise. */

@@ -124,7 +124,8 @@ static void stall(struct sim *s, struct event *e)
 static void check_handover(struct sim *s, struct event *e)
 {
     (void)e;
-    if (s->members_count >= 3 && replica_leads(s->stalled->replica)) {
+    const bool has_successor = s->members_count >= 3 || s->options.witness;
+    if (has_successor && replica_leads(s->stalled->replica)) {
         sim_fail(s, "member %u still leads with a stalled disk",
                  member_number(s->stalled));
     }

@@ -66,7 +66,7 @@ static void aside_name(const struct member *m, char to[320])
     (void)snprintf(to, 320, "%s-real", m->directory);
 }
 
-static void take_disk_away(struct member *m)
+void emptied_exchange_disk(struct member *m, struct disk_sim *take)
 {
     char aside[320];
     aside_name(m, aside);
@@ -75,9 +75,14 @@ static void take_disk_away(struct member *m)
     m->real_losses = m->losses;
     m->real_directories = m->directories;
     m->real_shown = m->shown;
-    m->disk_sim = disk_sim_new(prng_next(&m->sim->machine_prng));
-    m->losses = (struct disk_sim_losses){0};
+    m->disk_sim = take;
+    m->losses = disk_sim_losses(take);
     m->shown = 0;
+}
+
+static void take_disk_away(struct member *m)
+{
+    emptied_exchange_disk(m, disk_sim_new(prng_next(&m->sim->machine_prng)));
     emptied_init_directory(m);
     sim_count(m->sim, SIM_FAULT_DISK_EMPTIED);
     sim_note(m->sim, "%u has an empty disk", member_number(m));

@@ -83,6 +83,15 @@
     ROW(CACHE_REVOKED, "revocation of cache entries, of up to 400 ms")         \
     ROW(CACHE_ORPHANED, "process that ends while its cache still answers")     \
     ROW(STALE_READ, "read of the last known state, without a quorum")          \
+    ROW(LONE_LEADER, "leader elected by the witness")                          \
+    ROW(LINK_FLAPS, "short cut of a link that flaps")                          \
+    ROW(WITNESS_CUT, "member cut off from the witness")                        \
+    ROW(WITNESS_CRASH, "crash of the witness")                                 \
+    ROW(WITNESS_CHANGED, "witness replaced or removed")                        \
+    ROW(WITNESS_RESTORED, "witness restored from an old copy")                 \
+    ROW(WITNESS_RELEARNS, "of these, corrected by a lone leader's probe")      \
+    ROW(MEMBER_RESTORED, "member restored from an old copy")                   \
+    ROW(FINAL_FAILOVER, "loss of one of two members in the end")               \
     ROW(HANDED_OVER, "mount that goes on in another process")
 
 enum sim_fault {

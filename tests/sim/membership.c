@@ -503,7 +503,8 @@ static void want(struct steward *o)
         return;
     }
     if (pick < 4 || only_grows || voters(o) == 1) {
-        if (voters(o) < VOTERS_MAX) {
+        /* A witness is used only while there are two voters. */
+        if (voters(o) < (o->sim->options.witness ? 3 : VOTERS_MAX)) {
             want_comer(o);
         }
     } else if (pick < 7) {

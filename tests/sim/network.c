@@ -86,6 +86,7 @@ static void arrive(struct sim *s, struct event *e)
     bool arrives =
         to != NULL && !to->gone && !f->is_lost && !from->muted &&
         !s->cut[from - s->members][to - s->members] && !predates_disk(f, to) &&
+        restored_admits(to, from, &f->message) &&
         (is_state || !topic_is_urgent(f->topic) || !is_broken(s, f, to));
     if (!arrives) {
         sim_count(s, SIM_FAULT_DROP);

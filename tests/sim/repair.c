@@ -23,7 +23,8 @@ static bool may_damage(const struct member *m)
     return m->up && !m->paused && !m->broken && !is_damaged(m) &&
            store_applied_index(m->store) > 0 && !store_is_applying(m->store) &&
            damaged + 1 < replica_membership(m->replica)->conf.voters_count &&
-           membership_can_spare(s, m);
+           m->real_disk == NULL &&
+           (s->options.witness || membership_can_spare(s, m));
 }
 
 static void damage(struct sim *s, struct event *e)

@@ -12,6 +12,9 @@
  *                          term, with one effect
  *   removal                no member is told to stop by one whose configuration
  *                          has it as a voter, in either half of a joint one
+ *   lone leaders           a term that a witness has granted is on that
+ * witness's disk, and only then does its leader need no quorum. That ends with
+ * the entry that changes the witness. Nobody has a read lease in such a term
  *   nothing twice          no proposal is at two indexes
  *
  * Dissertation, figure 3.2 and section 3.6.4. */
@@ -41,8 +44,9 @@ struct safety {
     uint64_t applied; /* highest by anybody */
     uint64_t checked[MEMBERS_MAX];
     struct promises {
-        uint64_t vote_in[TERMS_MAX]; /* ever durable; 0: none */
-        uint64_t *term_at;           /* likewise, of the entry at an index */
+        uint64_t vote_in[TERMS_MAX];    /* ever durable; 0: none */
+        uint64_t witness_in[TERMS_MAX]; /* that granted it the term, or 0 */
+        uint64_t *term_at;              /* likewise, of the entry at an index */
         size_t capacity;
         uint64_t has_until; /* came with a state */
         uint64_t last;      /* the highest index */
@@ -195,6 +199,27 @@ static void note_vote(struct member *m, uint64_t term, uint64_t vote)
     *had = vote;
 }
 
+void safety_note_grant(struct member *m, uint64_t witness, uint64_t term,
+                       const struct raft_witness_record *saved)
+{
+    if (saved->term != term || saved->holder != m->id) {
+        sim_fail(m->sim, "a crash would make the witness forget term %llu",
+                 (unsigned long long)term);
+    }
+    if (term < TERMS_MAX) {
+        promises_of(m)->witness_in[term] = witness;
+    }
+}
+
+/* Whether the witness of that configuration has granted it the term. */
+static bool may_work_alone(const struct member *m,
+                           const struct membership_conf *conf, uint64_t term)
+{
+    return term < TERMS_MAX && conf->witness != RAFT_NONE &&
+           conf->voters_count == 2 && conf->outgoing_count == 0 &&
+           promises_of(m)->witness_in[term] == conf->witness;
+}
+
 void safety_saved(struct member *m, const struct raft_message *saved)
 {
     struct promises *p = promises_of(m);
@@ -308,6 +333,8 @@ static void check_elected(struct member *m, const struct membership_conf *conf,
             m->sim,
             "member %u leads term %llu, which a crash would make it forget",
             member_number(m), (unsigned long long)term);
+    } else if (may_work_alone(m, conf, term)) {
+        sim_count(m->sim, SIM_FAULT_LONE_LEADER);
     } else if (!is_quorum(m->sim, conf, 0, term, m->id)) {
         sim_fail(m->sim,
                  "member %u leads term %llu without the votes of a quorum",
@@ -322,6 +349,13 @@ static void check_committed(struct member *m,
                             const struct membership_conf *now, uint64_t index,
                             uint64_t term)
 {
+    const struct replica *r = m->replica;
+    const bool is_lone_commit = may_work_alone(m, now, term) ||
+                                (may_work_alone(m, before, term) &&
+                                 index <= r->confs[r->confs_count - 1].index);
+    if (is_lone_commit && has(promises_of(m), index, term)) {
+        return;
+    }
     uint64_t of;
     if (raft_term_at(replica_raft(m->replica), index, &of) == ST_OK &&
         of == term && !is_quorum(m->sim, now, index, term, 0) &&
@@ -354,7 +388,7 @@ static bool is_conf(const struct membership_conf *had,
                    now->learners_count) &&
            are_ids(had->next, had->next_count, now->learners_next,
                    now->learners_next_count) &&
-           had->auto_leave == now->auto_leave;
+           had->auto_leave == now->auto_leave && had->witness == now->witness;
 }
 
 static void check_leader(struct member *m, const struct raft *r, uint64_t term)
@@ -374,6 +408,10 @@ static void check_leader(struct member *m, const struct raft *r, uint64_t term)
         membership_conf_set(&p->conf, &conf);
     }
     if (raft_role(r) != RAFT_LEADER || term >= TERMS_MAX) {
+        /* A lone leader steps down in the turn of its last commit. */
+        if (p->leads_term == term && may_work_alone(m, before, term)) {
+            check_committed(m, before, &p->conf, raft_commit(r), term);
+        }
         p->leads_term = 0;
         return;
     }
@@ -409,10 +447,28 @@ static void check_leader(struct member *m, const struct raft *r, uint64_t term)
     }
 }
 
+static void check_read_lease(struct member *m, uint64_t term)
+{
+    struct sim *s = m->sim;
+    if (s->witnesses == NULL || term >= TERMS_MAX) {
+        return;
+    }
+    const struct member *leader =
+        network_member(s, s->safety->leader_of_term[term]);
+    struct admin_figures figures = {};
+    replica_tell_read_leases(m->replica, &figures);
+    if (figures.has_read_lease && leader != NULL &&
+        promises_of(leader)->witness_in[term] != 0) {
+        sim_fail(s, "member %u has a read lease from a lone leader",
+                 member_number(m));
+    }
+}
+
 void safety_check(struct member *m)
 {
     const struct raft *r = replica_raft(m->replica);
     const uint64_t term = raft_term(r);
     check_applied(m->sim->safety, m, term);
     check_leader(m, r, term);
+    check_read_lease(m, term);
 }

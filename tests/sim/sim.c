@@ -277,6 +277,7 @@ static void tear_down(struct sim *s)
     caches_fini(s);
     range_readers_fini(s);
     stories_fini(s);
+    witness_fini(s);
     membership_fini(s);
     for (uint32_t i = 0; i < s->members_count; i++) {
         heap_remove(&s->events, &s->members[i].restart.at);
@@ -401,23 +402,24 @@ void sim_vary(struct sim_options *o)
 void sim_name_replay(const struct sim_options *o, char ret[256])
 {
     const char *basic = o->basic_faults ? " --basic-faults" : "";
+    const char *witness = o->witness ? " --witness" : "";
     if (o->squalls) {
-        (void)snprintf(ret, 256, "./dev sim --squalls --seed %llu%s --trace",
-                       (unsigned long long)o->seed, basic);
+        (void)snprintf(ret, 256, "./dev sim --squalls --seed %llu%s%s --trace",
+                       (unsigned long long)o->seed, witness, basic);
         return;
     }
-    (void)snprintf(
-        ret, 256,
-        "./dev sim --seed %llu --members %u --lessees %u "
-        "--stories %u --changes %d --cut %lld --exact%s%s%s%s%s%s%s%s --trace",
-        (unsigned long long)o->seed, o->members, o->lessees, o->stories,
-        o->changes, (long long)o->cut_ms / 1000,
-        o->handovers ? " --handovers" : "",
-        o->read_leases ? " --read-leases" : "",
-        o->lasting_stall ? " --lasting-stall" : "",
-        o->bad_machines ? " --bad-machines" : "", o->edits ? " --edits" : "",
-        o->distant ? " --distant" : "", o->expiries ? " --expiries" : "",
-        basic);
+    (void)snprintf(ret, 256,
+                   "./dev sim --seed %llu --members %u --lessees %u "
+                   "--stories %u --changes %d --cut %lld "
+                   "--exact%s%s%s%s%s%s%s%s%s --trace",
+                   (unsigned long long)o->seed, o->members, o->lessees,
+                   o->stories, o->changes, (long long)o->cut_ms / 1000,
+                   o->handovers ? " --handovers" : "",
+                   o->read_leases ? " --read-leases" : "",
+                   o->lasting_stall ? " --lasting-stall" : "",
+                   o->bad_machines ? " --bad-machines" : "",
+                   o->edits ? " --edits" : "", o->distant ? " --distant" : "",
+                   o->expiries ? " --expiries" : "", witness, basic);
 }
 
 void sim_run(const struct sim_options *options, struct sim_report *ret)
@@ -453,6 +455,7 @@ void sim_run(const struct sim_options *options, struct sim_report *ret)
     caches_init(s);
     range_readers_init(s);
     membership_init(s);
+    witness_init(s);
     for (uint32_t i = 0; i < options->members && !sim_failed(s); i++) {
         member_start(&s->members[i]);
     }
@@ -482,6 +485,7 @@ void sim_run(const struct sim_options *options, struct sim_report *ret)
         lessees_check_end(s);
         told_check(s);
         emptied_check_first(s);
+        witness_check_end(s);
     }
     ret->virtual_ms = s->now_ns / MS;
     tear_down(s);

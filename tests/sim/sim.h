@@ -30,6 +30,7 @@ struct sim_options {
     bool bad_machines;  /* stores are damaged, and disks emptied */
     bool edits;         /* stories edit files, and clients retry writes */
     bool distant;       /* members pace and pipeline writes (distance.c) */
+    bool witness;       /* with 2 members: they have a witness (witness.c) */
     int64_t cut_ms; /* if not 0, the only fault: all links are cut so long */
     bool expiries;  /* with cut_ms: instead, stories cut off holders of locks */
     int64_t faults_ms; /* length of the safety phase, virtual */

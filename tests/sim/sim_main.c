@@ -1,7 +1,7 @@
 /* keelfs-sim [--seed N] [--seeds COUNT] [--minutes M] [--members N]
  *            [--lessees N] [--stories N] [--changes 0|1] [--handovers]
  *            [--read-leases] [--squalls] [--basic-faults] [--bad-machines]
- *            [--trace] [--keep FILE]
+ *            [--witness] [--trace] [--keep FILE]
  *
  * Runs one seed after another until the count or the time is used up; stops at
  * the first failure, prints the command that replays it, and adds the seed to
@@ -77,6 +77,7 @@ int main(int argc, char **argv)
         {"expiries", no_argument, NULL, 'X'},
         {"edits", no_argument, NULL, 'e'},
         {"distant", no_argument, NULL, 'D'},
+        {"witness", no_argument, NULL, 'w'},
         {"exact", no_argument, NULL, 'x'},
         {"squalls", no_argument, NULL, 'q'},
         {"basic-faults", no_argument, NULL, 'b'},
@@ -91,7 +92,7 @@ int main(int argc, char **argv)
     bool basic_faults = false, lasting_stall = false, exact = false;
     bool bad_machines = false, edits = false, distant = false;
     int64_t cut_ms = 0;
-    bool expiries = false;
+    bool expiries = false, witness = false;
     const char *kept = NULL;
     int flag;
     while ((flag = getopt_long(argc, argv, "", flags, NULL)) != -1) {
@@ -135,6 +136,9 @@ int main(int argc, char **argv)
             break;
         case 'X':
             expiries = true;
+            break;
+        case 'w':
+            witness = true;
             break;
         case 'D':
             distant = true;
@@ -190,12 +194,17 @@ int main(int argc, char **argv)
             .faults_ms = 30000,
             .healed_ms = 10000};
         struct sim_report r;
+        /* Without --members, every tenth seed has a witness. */
+        o.witness = witness || (members == 0 && o.seed % 10 == 9);
+        o.members = o.witness ? 2 : o.members;
         o.changes &= !lasting_stall && cut_ms == 0;
         if (!exact && !basic_faults && cut_ms == 0) {
             sim_vary(&o);
         }
         if (squalls) {
             o = sim_squall(seed + runs);
+            o.witness = witness;
+            o.members = witness ? 2 : o.members;
         }
         o.basic_faults = basic_faults;
         o.trace = trace ? stdout : NULL;

@@ -119,6 +119,7 @@ TEST(sim, seeds_that_failed_once_stay_mended)
             o.lessees = lessees;
             o.stories = stories;
             o.changes = changes != 0;
+            o.witness = members == 2;
             if (varies) {
                 sim_vary(&o);
             }
@@ -367,6 +368,48 @@ TEST(sim, distant_members_keep_their_promises)
     EXPECT(overtakes > share_of(100));
     EXPECT(paced > share_of(100));
     EXPECT(pipelined > share_of(100));
+}
+
+/* Danger: both members commit alone, the one that lacks writes leads, or a
+ * restored disk is believed. */
+TEST(sim, two_members_and_a_witness_keep_their_promises)
+{
+    uint64_t faults[SIM_FAULTS] = {};
+    for (uint64_t i = 0; i < share_of(64); i++) {
+        struct sim_options o = options_of(test_seed() * 100 + i, 2);
+        struct sim_report r;
+        o.witness = true;
+        o.lessees = 2;
+        o.changes = i % 3 == 2;
+        sim_vary(&o);
+        run_options(&o, &r);
+        for (int k = 0; k < SIM_FAULTS; k++) {
+            faults[k] += r.faults[k];
+        }
+    }
+    static const enum sim_fault wanted[] = {
+        SIM_FAULT_LONE_LEADER,      SIM_FAULT_LINK_FLAPS,
+        SIM_FAULT_WITNESS_CUT,      SIM_FAULT_WITNESS_CHANGED,
+        SIM_FAULT_WITNESS_RESTORED, SIM_FAULT_MEMBER_RESTORED,
+        SIM_FAULT_MEMBER_REMOVED,   SIM_FAULT_FINAL_FAILOVER};
+    for (size_t i = 0; i < sizeof wanted / sizeof *wanted; i++) {
+        EXPECT(faults[wanted[i]] > 0);
+    }
+}
+
+/* Danger: a lone leader commits while an earlier read lease lasts. */
+TEST(sim, reads_miss_nothing_in_squalls_with_a_witness)
+{
+    uint64_t lone_leaders = 0;
+    for (uint64_t i = 0; i < share_of(200); i++) {
+        struct sim_options o = sim_squall(test_seed() * 1000 + i);
+        struct sim_report r;
+        o.members = 2;
+        o.witness = true;
+        run_options(&o, &r);
+        lone_leaders += r.faults[SIM_FAULT_LONE_LEADER];
+    }
+    EXPECT(lone_leaders > share_of(200));
 }
 
 TEST(sim, five_members_keep_their_promises)
