@@ -26,8 +26,9 @@ from client_bugs import CLIENT_BUGS
 from hold_bugs import HOLD_BUGS
 from mount_bugs import MOUNT_BUGS
 from share_bugs import SHARE_BUGS
+from witness_bugs import WITNESS_BUGS, WITNESS_FLAGS
 
-BUGS = BUGS + CLIENT_BUGS + HOLD_BUGS + MOUNT_BUGS + SHARE_BUGS
+BUGS = BUGS + CLIENT_BUGS + HOLD_BUGS + MOUNT_BUGS + SHARE_BUGS + WITNESS_BUGS
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 SEED_SECONDS = 60  # a run takes a fraction of one; a bug may make it hang
@@ -212,6 +213,7 @@ def hunt(simulator, name, first_seed, seeds):
     more += ["--lasting-stall"] if name in STALLS else []
     more += ["--bad-machines", "--changes", "1" if MEMBERS.get(name) == 1 else "0"] if name in MACHINES else []
     more += ["--members", str(MEMBERS[name])] if name in MEMBERS else []
+    more += ["--witness", *WITNESS_FLAGS[name]] if name in WITNESS_FLAGS else []
     for i in range(seeds):
         try:
             done = subprocess.run(
