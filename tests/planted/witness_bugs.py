@@ -1,6 +1,6 @@
 """Bugs in the rules for two voters and a witness (raft/README.md). Rows are as in bugs.py.
 
-Each is found by the simulator with --witness and the flags in WITNESS_FLAGS."""
+The simulator looks for them with --witness and the flags in WITNESS_FLAGS."""
 
 WITNESS_BUGS = [
     ("witness-same-term-suffices", "the witness takes an entry of the lone leader's term as proof", "raft/witness.c",
