@@ -409,7 +409,8 @@ static void check_leader(struct member *m, const struct raft *r, uint64_t term)
     }
     if (raft_role(r) != RAFT_LEADER || term >= TERMS_MAX) {
         /* A lone leader steps down in the turn of its last commit. */
-        if (p->leads_term == term && may_work_alone(m, before, term)) {
+        if (p->leads_term == term && may_work_alone(m, before, term) &&
+            x->life_of_term[term] == m->life) {
             check_committed(m, before, &p->conf, raft_commit(r), term);
         }
         p->leads_term = 0;
