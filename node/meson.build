@@ -105,9 +105,12 @@ node_lib = static_library('node',
   'snapshot/snapshot_file.c',
   'snapshot/store_file.c',
   'snapshot/temp_data_dir.c',
+  'witness/call.c',
+  'witness/channel.c',
+  'witness/protocol.c',
   include_directories: root,
   dependencies: [base_dep, kv_dep, raft_dep, proto_dep, wal_dep, store_dep, etcdfile_dep, net_dep,
-                 threads, crypt])
+                 pki_dep, threads, crypt])
 node_dep = declare_dependency(link_with: node_lib, include_directories: root,
   dependencies: [base_dep, kv_dep, raft_dep, proto_dep, wal_dep, store_dep, etcdfile_dep, net_dep,
-                 threads, crypt])
+                 pki_dep, threads, crypt])

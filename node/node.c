@@ -16,6 +16,8 @@
 
 #include "lib/base/log.h"
 #include "lib/base/must.h"
+#include "lib/base/path.h"
+#include "lib/pki/files.h"
 #include "node/admin/upkeep.h"
 #include "node/auth.h"
 #include "node/node_internal.h"
@@ -51,6 +53,8 @@ void node_fail(struct node *n, enum status why, const struct fault *fault)
         return;
     }
     n->broken = true;
+    witness_channel_free(n->witness_channel);
+    n->witness_channel = NULL;
     if (!n->stopping) { /* else all that has been done */
         loop_timer_clear(n->tick);
         loop_timer_clear(n->wake);
@@ -87,6 +91,17 @@ bool node_peer_is_outdated(struct node *n, uint64_t member)
     return n->peers != NULL && peers_is_outdated(n->peers, member);
 }
 
+void node_witness_status(const struct node *n, struct witness_status *ret)
+{
+    replica_witness_status(n->replica, ret);
+}
+
+void node_set_witness_members(struct node *n,
+                              const struct witness_members *members)
+{
+    witness_channel_set_members(n->witness_channel, members);
+}
+
 /* --- the loop's part --- */
 
 static bool turn(void *arg)
@@ -110,6 +125,7 @@ static bool turn(void *arg)
     }
     if (replica_members_changed(n->replica)) {
         node_link_members(n);
+        witness_channel_update(n->witness_channel);
     }
     node_links_turn(n);
     more |= upkeep_turn(n->upkeep);
@@ -228,12 +244,19 @@ static enum status open_all(struct node *n, const struct node_options *o,
     if (st == ST_OK) {
         st = start_threads(n, reterr);
     }
+    if (st == ST_OK && o->pki_dir != NULL) {
+        char key_file[PATH_MAX];
+        st = witness_channel_new(n->loop, n->replica,
+                                 path_join(o->pki_dir, PKI_KEY, key_file),
+                                 &n->witness_channel, reterr);
+    }
     return st == ST_OK ? node_start_links(n, o, reterr) : st;
 }
 
 static void free_all(struct node *n)
 {
     node_free_links(n);
+    witness_channel_free(n->witness_channel);
     cluster_clock_free(n->clock);
     fetcher_free(n->fetcher);
     node_auth_free(n->auth);
@@ -358,6 +381,7 @@ void node_stop(struct node *n)
     if (replica_end_read_leases(n->replica) && n->peers != NULL) {
         peers_flush(n->peers);
     }
+    replica_leave_witness(n->replica);
     replica_stop(n->replica);
     node_auth_stop(n->auth);
     upkeep_stop(n->upkeep);

@@ -5,7 +5,8 @@ keelfs_paths = {'bindir': get_option('prefix') / get_option('bindir'),
 systemd_units = ['keelfs.service.in', 'keelfs-mount.service.in', 'keelfs-guard@.service.in',
   'keelfs-share@.service.in', 'keelfs-agent@.service.in', 'keelfs-register@.service.in',
   'keelfs-render@.service.in', 'keelfs-leader@.service.in', 'keelfs-reload@.service.in',
-  'keelfs-recover-shares.service.in', 'keelfs-report.service.in', 'keelfs-backup-copy.service.in', 'keelfs-backup-copy.timer']
+  'keelfs-recover-shares.service.in', 'keelfs-report.service.in', 'keelfs-witness.service.in',
+  'keelfs-backup-copy.service.in', 'keelfs-backup-copy.timer']
 foreach unit : systemd_units
   units_dir = get_option('prefix') / 'lib/systemd/system'
   if unit.endswith('.in')

@@ -14,6 +14,7 @@
 #include "lib/pki/records.h"
 #include "node/node.h"
 #include "node/peer/hints.h"
+#include "node/replica/members/membership.h"
 
 struct registry;
 
@@ -26,7 +27,8 @@ void registry_free(struct registry *r);
 /* --- reads of this member's local state, which may lag the leader's --- */
 
 struct registry_status {
-    /* Changes whenever users, roles, members or the leader change. */
+    /* Changes whenever users, roles, members, the witness or the leader change.
+     */
     uint64_t version;
     uint64_t applied;
     /* This member has applied its own removal. has_leader is then false. */
@@ -34,6 +36,7 @@ struct registry_status {
     bool has_leader; /* this member knows a leader, and can send to it */
     bool has_peer;   /* it is connected to another member */
     bool is_leader, is_learner, is_enabled;
+    struct membership_witness witness;
 };
 enum status registry_status(struct registry *r,
                             struct registry_status *ret) MUST_USE;
@@ -77,6 +80,11 @@ enum status registry_members(struct registry *r,
 
 enum status registry_set_hint(struct registry *r, uint64_t id,
                               const char *peer_url) MUST_USE;
+
+/* Calls node_set_witness_members(). */
+enum status
+registry_set_witness_members(struct registry *r,
+                             const struct witness_members *members) MUST_USE;
 
 /* --- calls that need a quorum --- */
 
@@ -147,5 +155,9 @@ enum status registry_ensure(struct registry *r,
  */
 enum status registry_change_member(struct registry *r, enum admin_member_op op,
                                    uint64_t id, const char *peer_url) MUST_USE;
+/* `op` is SET_WITNESS or REMOVE_WITNESS. */
+enum status registry_change_witness(struct registry *r, enum admin_member_op op,
+                                    uint64_t id, const char *address,
+                                    const char *key) MUST_USE;
 
 #endif

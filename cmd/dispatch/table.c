@@ -23,6 +23,7 @@
 #include "cmd/share/commands.h"
 #include "cmd/status/reporter.h"
 #include "cmd/status/status.h"
+#include "cmd/witness/commands.h"
 
 #define ETCDCTL_FORMATS  (CTL_JSON | CTL_FIELDS | CTL_PROTOBUF | CTL_STRICT)
 #define ENDPOINT_FORMATS (CTL_JSON | CTL_FIELDS | CTL_TABLE | CTL_STRICT)
@@ -269,6 +270,28 @@ static const struct ctl_command setup[] = {
      .connection = CTL_MACHINE,
      .run = ctl_machine_replace,
      .flags = ctl_machine_replace_flags,
+     .is_exact = true},
+    {.name = "witness init",
+     .help = "Make this machine the witness of a cluster of two servers",
+     .example = "--listen 0.0.0.0:2381",
+     .connection = CTL_NO_CLUSTER,
+     .output = CTL_RESULT,
+     .run = ctl_witness_init,
+     .flags = ctl_witness_init_flags,
+     .is_exact = true},
+    {.name = "witness add",
+     .words = "ADDRESS TOKEN",
+     .help = "Add or replace the witness that lets one of two servers continue",
+     .example = "203.0.113.7:2381 keelfs1-witness-...",
+     .connection = CTL_MACHINE,
+     .output = CTL_RESULT,
+     .run = ctl_witness_add,
+     .is_exact = true},
+    {.name = "witness remove",
+     .help = "Stop using the cluster's witness",
+     .connection = CTL_MACHINE,
+     .output = CTL_RESULT,
+     .run = ctl_witness_remove,
      .is_exact = true},
     {.name = "cluster create",
      .help = "Create a cluster of the containers that wait in 'keelfs start'",
@@ -816,6 +839,13 @@ static const struct ctl_command internal[] = {
      .connection = CTL_CLIENT,
      .run = ctl_agent_run,
      .flags = ctl_agent_run_flags,
+     .is_exact = true},
+    {.name = "witness run",
+     .help = "Run the witness that 'keelfs witness init' has created",
+     .example = "--listen 0.0.0.0:2381",
+     .connection = CTL_NO_CLUSTER,
+     .run = ctl_witness_run,
+     .flags = ctl_witness_run_flags,
      .is_exact = true},
     {.name = "guard",
      .words = "prepare|run|remove UNIT",

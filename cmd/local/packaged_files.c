@@ -46,6 +46,9 @@ const struct packaged_file packaged_files[] = {
     {"keelfs-report.service", TEXT {
 #embed "../../packaging/keelfs-report.service.in" suffix(, 0)
     }},
+    {"keelfs-witness.service", TEXT {
+#embed "../../packaging/keelfs-witness.service.in" suffix(, 0)
+    }},
     {"keelfs-backup-copy.service", TEXT {
 #embed "../../packaging/keelfs-backup-copy.service.in" suffix(, 0)
     }},

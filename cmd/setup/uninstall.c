@@ -16,6 +16,7 @@
 #include "cmd/local/units.h"
 #include "cmd/setup/dropped.h"
 #include "cmd/setup/guard.h"
+#include "cmd/witness/commands.h"
 #include "lib/base/text.h"
 #include "lib/pki/records.h"
 
@@ -121,6 +122,14 @@ static void refuse_if_in_use(const struct machine *m)
                      (int)(end - name), name, quote);
             is_in_use = true;
         }
+    }
+    scoped_buf witnesses = {0};
+    find_in_use(m, WITNESS_UNIT "*", &witnesses);
+    if (witnesses.size > 0 && witness_is_in_use(m)) {
+        ctl_note("this machine is a cluster's witness: run 'keelfs witness "
+                 "remove' on a member, or, if the cluster is gone, 'systemctl "
+                 "disable --now keelfs-witness' here");
+        is_in_use = true;
     }
     if (is_in_use) {
         ctl_fail(CTL_ERROR, "keelfs is still in use, and nothing was removed: "
@@ -239,7 +248,7 @@ static void print_remains(const struct machine *m, const struct buf *settings)
         "/etc/keelfs",           "/etc/default/keelfs",
         "/var/lib/keelfs",       "/var/backups/keelfs",
         "/var/lib/keelfs-agent", "/var/lib/keelfs-mount",
-        "/var/lib/keelfs-share"};
+        "/var/lib/keelfs-share", WITNESS_STATE_DIR};
     char dir[PATH_MAX];
     scoped_buf places = {0}, dropped = {0};
     for (size_t i = 0; i < count_of(usual); i++) {

@@ -116,8 +116,9 @@ static const char *copy_text(struct tls *t, const char *text)
 enum status tls_new(const struct tls_options *options, struct tls **ret,
                     struct fault *reterr)
 {
-    must(!options->is_server || is_given(options->cert_file));
-    must(is_given(options->cert_file) == is_given(options->key_file));
+    must(!options->is_server || is_given(options->key_file));
+    must((is_given(options->cert_file) || options->shows_only_key) ==
+         is_given(options->key_file));
     struct tls *t = xcalloc(1, sizeof *t);
     t->options = *options;
     t->options.cert_file = copy_text(t, options->cert_file);

@@ -140,4 +140,8 @@ void tls_name_of(X509 *cert, char *to, size_t size);
 void tls_describe(X509 *cert, char *to, size_t size);
 void tls_time_text(const ASN1_TIME *time, char *to, size_t size);
 
+/* Implements tls_options.shows_only_key (tls_self_signed.c). */
+enum status tls_show_only_key(SSL_CTX *ssl, const char *key_file,
+                              struct fault *reterr) MUST_USE;
+
 #endif

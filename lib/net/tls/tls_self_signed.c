@@ -1,6 +1,7 @@
 /* Creates self-signed certificates (--auto-tls). */
 
 #include <limits.h>
+#include <openssl/err.h>
 #include <openssl/evp.h>
 #include <openssl/pem.h>
 #include <stdio.h>
@@ -11,6 +12,7 @@
 #include "lib/base/file.h"
 #include "lib/base/must.h"
 #include "lib/base/time_units.h"
+#include "lib/net/tls/tls_file.h"
 #include "lib/net/tls/tls_internal.h"
 
 static void add_extension(X509 *cert, int what, const char *value)
@@ -78,6 +80,29 @@ static X509 *make(EVP_PKEY *key, const char *hosts, int64_t days)
     add_hosts(cert, hosts);
     must(X509_sign(cert, key, EVP_sha256()) > 0);
     return cert;
+}
+
+enum status tls_show_only_key(SSL_CTX *ssl, const char *key_file,
+                              struct fault *reterr)
+{
+    /* The peer has no reason to send more than such a certificate. */
+    constexpr long CHAIN_SIZE_MAX = 8192;
+    EVP_PKEY *key = NULL;
+    enum status st = tls_file_key(key_file, true, &key, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
+    X509 *cert = EVP_PKEY_is_a(key, "EC") ? make(key, "", 1) : NULL;
+    if (cert == NULL ||
+        SSL_CTX_use_cert_and_key(ssl, cert, key, NULL, 1) != 1) {
+        st = fault_set(reterr, ST_INVALID, "'%s' is not a usable ECDSA key",
+                       key_file);
+        ERR_clear_error();
+    }
+    (void)SSL_CTX_set_max_cert_list(ssl, CHAIN_SIZE_MAX);
+    X509_free(cert);
+    EVP_PKEY_free(key);
+    return st;
 }
 
 static enum status write_file(const char *path, mode_t mode, EVP_PKEY *key,
