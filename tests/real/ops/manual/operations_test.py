@@ -34,6 +34,19 @@ def the_deployment_guide_and_the_recipes_work(base):
     follow(base, ("getting-started/TUTORIAL.md", None, "2. Share nginx"), "guides/DEPLOY.md", ("guides/SERVICES.md", "Recipes"))
 
 
+@test(limit=300, needs=("ip", "unshare", "inotifywait", "getfattr", "flock"))
+def the_readme_and_the_short_examples_work(base):
+    follow(base, ("getting-started/TUTORIAL.md", None, "2. Share nginx"),
+           ("../README.md", None, "Share a service's configuration"),
+           ("getting-started/HOW-IT-WORKS.md", None, "A shared edit"),
+           ("guides/LOCKS.md", "Fencing tokens", "A command under a named lock"))
+
+
+@test(limit=300, needs=("ip", "unshare"), soak="the tutorial has the same command")
+def a_member_starts_as_the_page_on_installing_shows(base):
+    follow(base, "getting-started/INSTALL.md")
+
+
 @test(limit=300, needs=("ip", "unshare", "curl"))
 def the_examples_of_the_reference_pages_work(base):
     follow(base, ("operations/MANUAL-SETUP.md", None, "Members"), "guides/ETCD.md",

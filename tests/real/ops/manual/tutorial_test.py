@@ -46,7 +46,8 @@ def the_guide_to_paths_works(_):
 
 @tap.test(limit=600, soak="the tutorial has the same commands")
 def the_readme_works(_):
-    follow(("../README.md", "Run it on three machines"), ("../README.md", None, "Run it on three machines"))
+    follow(("../README.md", "Run it on three machines"),
+           ("../README.md", "Share a service's configuration", "Run it on three machines"))
 
 
 if __name__ == "__main__":
