@@ -20,11 +20,21 @@ MDB_val bin_key(uint8_t to[BIN_KEY_SIZE], uint64_t number, enum bin_part part)
     return (MDB_val){.mv_size = BIN_KEY_SIZE, .mv_data = to};
 }
 
-static bool is_part(const MDB_val *key, enum bin_part part)
+static struct bytes bytes_in(MDB_val v)
 {
-    const uint8_t *at = key->mv_data;
-    return key->mv_size == BIN_KEY_SIZE && at[0] == KEY_MARK &&
-           at[BIN_KEY_SIZE - 1] == part;
+    return (struct bytes){v.mv_data, v.mv_size};
+}
+
+static bool is_part(struct bytes key, enum bin_part part)
+{
+    return key.size == BIN_KEY_SIZE && key.data[0] == KEY_MARK &&
+           key.data[BIN_KEY_SIZE - 1] == part;
+}
+
+static bool is_list(struct bytes key, struct bytes data)
+{
+    return is_part(key, BIN_LIST) &&
+           data.size % BIN_ENTRY_SIZE == BIN_LIST_HEAD;
 }
 
 uint32_t bin_list_crc(uint64_t number, struct bytes entries)
@@ -64,6 +74,43 @@ static int seek_list(const struct lookup *l, MDB_val *key, MDB_val *ret)
                              : rc;
 }
 
+static void find_entry(struct lookup *l)
+{
+    const struct bin *b = &l->found;
+    for (size_t at = 0; l->entry.place != 0 && at < b->entries.size;
+         at += BIN_ENTRY_SIZE) {
+        if (bin_entry_at(b, at).place == l->entry.place) {
+            l->entry = bin_entry_at(b, at);
+            l->has_entry = true;
+            return;
+        }
+    }
+}
+
+/* Looks for the entry straight in the mapped pages, which takes a list of small
+ * values far less time than a cursor of LMDB for each. Returns false if that is
+ * not possible or the entry is not found, so that LMDB has the last word. */
+static bool find_in_map(struct lookup *l, struct bytes name)
+{
+    const struct tree *t = l->bins;
+    if (t->map == NULL || l->access == BINS_VERIFY) {
+        return false;
+    }
+    struct file_map map = *t->map;
+    map.memory = NULL; /* the caller has probed the pages, or may wait */
+    struct glance g;
+    struct bytes key, list;
+    const bool is_found = glance_find(&g, &map, t->root, name) &&
+                          glance_take(&g, &key, &list) && is_list(key, list) &&
+                          glance_take(&g, &key, &l->found.bytes) &&
+                          is_part(key, BIN_BYTES);
+    if (is_found) {
+        l->found.entries = bytes_after(list, BIN_LIST_HEAD);
+        find_entry(l);
+    }
+    return l->has_entry;
+}
+
 static int read_bin(struct lookup *l, MDB_val key)
 {
     MDB_val list, bytes;
@@ -71,29 +118,20 @@ static int read_bin(struct lookup *l, MDB_val key)
     if (rc != MDB_SUCCESS) {
         return rc == MDB_NOTFOUND ? MDB_SUCCESS : rc;
     }
-    if (!is_part(&key, BIN_LIST) ||
-        list.mv_size % BIN_ENTRY_SIZE != BIN_LIST_HEAD) {
+    if (!is_list(bytes_in(key), bytes_in(list))) {
         return MDB_CORRUPTED;
     }
     struct bin *b = &l->found;
     b->number = get_u64_be((const uint8_t *)key.mv_data + 1);
-    b->entries =
-        bytes_after((struct bytes){list.mv_data, list.mv_size}, BIN_LIST_HEAD);
+    b->entries = bytes_after(bytes_in(list), BIN_LIST_HEAD);
     if (mdb_cursor_get(l->cursor, &key, &bytes, MDB_NEXT) != MDB_SUCCESS ||
-        !is_part(&key, BIN_BYTES) ||
+        !is_part(bytes_in(key), BIN_BYTES) ||
         (l->access == BINS_VERIFY &&
          get_u32(list.mv_data) != bin_list_crc(b->number, b->entries))) {
         return MDB_CORRUPTED;
     }
-    b->bytes = (struct bytes){bytes.mv_data, bytes.mv_size};
-    for (size_t at = 0; l->entry.place != 0 && at < b->entries.size;
-         at += BIN_ENTRY_SIZE) {
-        if (bin_entry_at(b, at).place == l->entry.place) {
-            l->entry = bin_entry_at(b, at);
-            l->has_entry = true;
-            break;
-        }
-    }
+    b->bytes = bytes_in(bytes);
+    find_entry(l);
     return MDB_SUCCESS;
 }
 
@@ -112,9 +150,11 @@ static enum status run_lookup(void *arg, struct fault *reterr)
     const struct tree *t = l->bins;
     uint8_t name[BIN_KEY_SIZE];
     const MDB_val key = bin_key(name, l->number, BIN_LIST);
-    if (l->access == BINS_PROBE &&
-        !is_resident(t, (struct bytes){name, sizeof name})) {
+    if (l->access == BINS_PROBE && !is_resident(t, bytes_in(key))) {
         return ST_BUSY;
+    }
+    if (find_in_map(l, bytes_in(key))) {
+        return ST_OK;
     }
     int rc = mdb_cursor_open(t->txn, t->dbi, &l->cursor);
     rc = rc == MDB_SUCCESS ? read_bin(l, key) : rc;

@@ -87,11 +87,6 @@ static const uint8_t *data_of(const struct file_map *m, const uint8_t *leaf,
                : NULL;
 }
 
-static struct bytes key_of(const uint8_t *node)
-{
-    return (struct bytes){node + NODE_HEAD, get_u16(node + 6)};
-}
-
 uint32_t glance_rows(const struct file_map *m, uint64_t root, struct bytes key,
                      struct bytes end, uint32_t rows_max,
                      bool (*visit)(void *arg, struct bytes key,

@@ -1,5 +1,18 @@
 #include "store/backend/page_walk.h"
 
+/* As bytes_compare(). Short keys of one size, as those of bins, need no call:
+ * two overlapping numbers cover them. */
+static int compare(struct bytes a, struct bytes b)
+{
+    const size_t word = sizeof(uint64_t);
+    if (a.size != b.size || a.size < word || a.size > 2 * word) {
+        return bytes_compare(a, b);
+    }
+    const size_t at = memcmp(a.data, b.data, word) == 0 ? a.size - word : 0;
+    const uint64_t x = get_u64_be(a.data + at), y = get_u64_be(b.data + at);
+    return (x > y) - (x < y);
+}
+
 /* Returns the index of the first node in [from, count) whose key is not less
  * than `key`, or `count`. */
 static uint32_t find(const struct file_map *m, const uint8_t *page,
@@ -12,11 +25,7 @@ static uint32_t find(const struct file_map *m, const uint8_t *page,
     while (low < high && !*ret_exact) {
         const uint32_t middle = low + (high - low) / 2;
         const uint8_t *node = node_at(m, page, middle);
-        const int order =
-            node == NULL
-                ? 0
-                : bytes_compare(
-                      (struct bytes){node + NODE_HEAD, get_u16(node + 6)}, key);
+        const int order = node == NULL ? 0 : compare(key_of(node), key);
         if (order < 0) {
             low = middle + 1;
         } else {
@@ -96,4 +105,35 @@ bool glance_move(struct glance *g, unsigned depth_max, bool forward)
                                              BYTES_NONE, &exact);
     }
     return stop_probe(g);
+}
+
+bool glance_take(struct glance *g, struct bytes *ret_key,
+                 struct bytes *ret_data)
+{
+    const struct file_map *m = g->map;
+    if (g->depth > 0 &&
+        g->levels[g->depth - 1].at >= g->levels[g->depth - 1].count) {
+        (void)glance_move(g, g->depth, true);
+    }
+    if (g->depth == 0) {
+        return false;
+    }
+    struct glance_level *leaf = &g->levels[g->depth - 1];
+    const uint8_t *node = node_at(m, leaf->page, leaf->at++);
+    if (node == NULL) {
+        return false;
+    }
+    *ret_key = key_of(node);
+    *ret_data = (struct bytes){ret_key->data + ret_key->size, get_u32(node)};
+    const size_t room = (size_t)(leaf->page + m->page_size - ret_data->data);
+    if ((get_u16(node + 4) & NODE_BIG) == 0) {
+        return ret_data->size <= room;
+    }
+    const uint64_t number =
+        room < sizeof number ? m->pages : get_u64(ret_data->data);
+    if (number >= m->pages) {
+        return false;
+    }
+    ret_data->data = page_at(m, number) + PAGE_HEAD;
+    return PAGE_HEAD + ret_data->size <= (m->pages - number) * m->page_size;
 }

@@ -61,6 +61,11 @@ static inline const uint8_t *node_at(const struct file_map *m,
                : NULL;
 }
 
+static inline struct bytes key_of(const uint8_t *node)
+{
+    return (struct bytes){node + NODE_HEAD, get_u16(node + 6)};
+}
+
 static inline uint64_t child_of(const uint8_t *node)
 {
     return get_u32(node) | (uint64_t)get_u16(node + 4) << 32;
@@ -77,6 +82,12 @@ bool glance_descend(struct glance *g, uint64_t number, unsigned depth_max,
 /* Moves to the next or previous node at depth_max, climbing up and descending
  * again where a page ends. Returns false if a page is not resident. */
 bool glance_move(struct glance *g, unsigned depth_max, bool forward);
+
+/* Returns the row at the cursor, or the next one if the cursor is past the end
+ * of its leaf, and steps past that row. Returns false if there is none, or if
+ * it lies outside the file. The map must not probe its pages. */
+bool glance_take(struct glance *g, struct bytes *ret_key,
+                 struct bytes *ret_data);
 
 /* Prefetches the first row_bytes of each row in the cursor's leaf into the
  * processor's cache, and the node table of a later leaf. */

@@ -46,11 +46,14 @@ static size_t count_places(const struct store *s, int tree)
     EXPECT_INT(tree_cursor_open(&c, &s->view.trees[tree], NULL), ST_OK);
     EXPECT_INT(tree_cursor_seek(&c, BYTES_NONE, NULL), ST_OK);
     while (!c.at_end) {
-        struct row row = c.row;
+        struct row row = c.row, from_map = c.row;
         count += row.place != 0;
         bytes += row.place != 0 ? row.value.size - sizeof row.place : 0;
         EXPECT_INT(row_take_value(&s->view.bins, &row, BINS_VERIFY, NULL),
                    ST_OK);
+        EXPECT_INT(row_take_value(&s->view.bins, &from_map, BINS_READ, NULL),
+                   ST_OK);
+        EXPECT(from_map.value.data == row.value.data);
         EXPECT_INT(tree_cursor_next(&c, NULL), ST_OK);
     }
     tree_cursor_close(&c);
