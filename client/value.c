@@ -10,6 +10,15 @@
 #define PATH           "/keelfspb.Mount/Range"
 #define VALUE_SIZE_MAX (UINT64_C(1) << 30)
 
+/* Each chunk costs a round trip, but a large one delays the other responses on
+ * a slow link. So a chunk gets the size that would have arrived in CHUNK_NS at
+ * the rate of the last one. A member that needs less than NEAR_NS for a chunk
+ * keeps that size, which saves its memory. */
+#define CHUNK_NS (250 * NS_PER_MS)
+#define NEAR_NS  (10 * NS_PER_MS)
+/* A rate that is older than this is not used. */
+#define RATE_NS (1000 * NS_PER_MS)
+
 static struct kv_range *range_of(const struct client_request *r)
 {
     return container_of(r->kv, struct kv_range, call);
@@ -27,6 +36,29 @@ static void write_spec(struct buf *to, const struct kv_range_spec *spec)
     wire_add_bytes(to, EXTENSION_SCOPE_END, spec->lock_scope.end);
 }
 
+static void note_rate(struct client_request *r, size_t chunk_size)
+{
+    struct client *c = r->client;
+    const int64_t now_ns = loop_now_ns(), took_ns = now_ns - r->sent_ns;
+    if (chunk_size >= EXTENSION_PART_MAX) { /* a shorter one shows no rate */
+        c->large_part.bytes = took_ns < NEAR_NS
+                                  ? chunk_size
+                                  : chunk_size * CHUNK_NS / (uint64_t)took_ns;
+        c->large_part.until_ns = now_ns + RATE_NS;
+    }
+}
+
+/* Only one request uses a measured rate, because several would share the link.
+ * A member of 0.12.0 ignores the size. */
+static void write_chunk_size(struct client *c, struct buf *to)
+{
+    if (loop_now_ns() < c->large_part.until_ns &&
+        c->large_part.bytes > EXTENSION_PART_MAX) {
+        wire_add_number(to, EXTENSION_PART_SIZE, c->large_part.bytes);
+    }
+    c->large_part.bytes = 0;
+}
+
 /* Whether one response has all of the part that the caller asks for. Otherwise
  * the caller gets the whole value. */
 static bool is_one_part(const struct kv_range_spec *spec)
@@ -40,6 +72,9 @@ static void write_first(struct client_request *r, struct buf *to)
     write_spec(to, spec);
     if (is_one_part(spec)) {
         wire_add_number(to, EXTENSION_OFFSET, spec->value_offset);
+    }
+    if (!spec->keys_only) {
+        write_chunk_size(r->client, to);
     }
 }
 
@@ -58,6 +93,7 @@ static void write_next(struct client_request *r, struct buf *to)
                                        .serializable = true};
     message_write_range(to, &spec, false);
     wire_add_number(to, EXTENSION_OFFSET, received(&range->result));
+    write_chunk_size(r->client, to);
 }
 
 /* Extends the request's deadline after a chunk has arrived. The timer is not
@@ -94,6 +130,7 @@ static enum status read_next(struct client_request *r)
     memcpy((uint8_t *)(uintptr_t)item->value.data + item->value.size,
            part.items[0].value.data, part.items[0].value.size);
     item->value.size += part.items[0].value.size;
+    note_rate(r, part.items[0].value.size);
     r->goes_on = received(&range->result) < item->value_size;
     note_progress(r);
     return ST_OK;
@@ -107,8 +144,12 @@ static enum status read_first(struct client_request *r)
     struct kv_range_result *result = &range->result;
     const enum status st = message_read_part(&r->arena, buf_bytes(&r->reply),
                                              &range->spec, result);
-    if (st != ST_OK || result->items_count == 0 || is_one_part(&range->spec)) {
+    if (st != ST_OK || result->items_count == 0) {
         return st;
+    }
+    note_rate(r, result->items[0].value.size);
+    if (is_one_part(&range->spec)) {
+        return ST_OK;
     }
     if (result->items[0].value_size > VALUE_SIZE_MAX ||
         (result->value_offset > 0 && range->spec.value_base == 0)) {

@@ -10,8 +10,8 @@
 #include "fs/control/vnode.h"
 #include "lib/base/payload.h"
 
-/* For kv_range_spec.value_max. A remote mount gets this much in one response.
- */
+/* For kv_range_spec.value_max. A remote mount gets this much in one response,
+ * or more if that saves round trips (client/value.c). */
 #define FS_VALUE_PART_MAX (256U << 10)
 
 struct fs_past_value {

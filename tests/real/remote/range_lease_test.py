@@ -2,6 +2,7 @@
 # test: "real range_lease" tier=ci seconds=900
 """Remote mounts with range leases: they send few requests, and show every acknowledged change."""
 
+import base64
 import contextlib
 import errno
 import itertools
@@ -230,6 +231,29 @@ def a_changed_file_that_is_denied_stays_unread(base):
             ctl("role grant-permission web read /app/ --prefix")
             tap.wait_until(lambda: calls.errno_of(calls.read, r + "/file") == "ok", 60, "a read after the new grant")
             expect_equal(calls.read(r + "/file"), b"secret")
+
+
+@test(limit=180)
+def a_distant_mount_reads_a_large_value_in_larger_parts(base):
+    def is_cheap(read):
+        value, first = os.urandom(4 << 20), calls.revision(w) + 1
+        calls.put(w + "/file", value)
+        calls.put(w + "/later", b"")
+        words = ("grpc_server_started_total", '"Range"')
+        before = total(members, *words)
+        expect(read(first) == value, "the value differs")
+        return total(members, *words) - before < len(value) / (256 << 10)
+
+    def from_log(first):
+        with open("%s/.keelfs/log@%d/file" % (r, first), "rb", 1 << 20) as log:
+            return base64.b64decode(json.loads(log.readline())["value_base64"])
+
+    with cluster.running(cluster.members_of(base, 1)) as members, \
+            mounted(base, members[0], "w") as w, mounted(base, members[0], "r", "", 10) as r:
+        calls.put(w + "/file", b"")
+        for read in (lambda _: calls.read(r + "/file"), from_log,
+                     lambda _: calls.read("%s/.keelfs/at/%d/file" % (r, calls.revision(w) - 1))):
+            tap.wait_until(lambda: is_cheap(read), 60, "fewer requests than parts of 256 KiB")
 
 
 @test(limit=180)
