@@ -206,6 +206,7 @@ def a_small_value_comes_with_the_revision_of_its_open(base):
         put(members[0], "/file", "never opened")
         os.stat(r + "/file")
         expect_equal(logged_reads(), 3, "reads of the value in the access log")
+        expect_equal(requests_for(lambda _: os.getxattr(r, "user.keelfs.size_max")), 0, "requests for the size limit")
 
 
 @test(limit=180)
