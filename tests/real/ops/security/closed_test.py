@@ -416,6 +416,20 @@ def no_move_or_removal_opens_a_key_of_a_role(base):
 
 
 @test(limit=120)
+def exposed_directories_are_found_among_many_roles(base):
+    """There are more roles and directories than one batch of requests has."""
+    with site_of(base, "--bcrypt-cost", "4") as s:
+        for name in ("/closed", "/open"):
+            os.mkdir(s.root + name)
+        os.setxattr(s.root + "/open", ROLE_KEYS, b"open")
+        prefixes = ["/%s/%02d/" % ("open" if n % 2 else "closed", n) for n in range(66)]
+        for n, prefix in enumerate(prefixes):
+            s.run("role", "add", "r%02d" % n)
+            s.run("role", "grant-permission", "r%02d" % n, "write", prefix, "--prefix")
+        expect_equal(s.run("closed", "--exposed").split(), prefixes[1::2])
+
+
+@test(limit=120)
 def a_roles_transaction_has_its_own_result_and_limits(base):
     with site_of(base) as s:
         s.add_role("app", "/app/")
