@@ -23,7 +23,7 @@ static void retire_previous(const struct buf *response)
         .address = fields_get(response, "previous-address"),
         .key = fields_get(response, "previous-key"),
         .key_file = path_join(m.pki, PKI_KEY, key_file),
-        .timeout_ms = 3000};
+        .timeout_ms = 5000};
     result_text("previous", previous.address);
     if (previous.address[0] == '\0') {
         return;

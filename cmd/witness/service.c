@@ -23,6 +23,7 @@ constexpr int64_t HANDSHAKE_NS = 5 * SECOND_NS;
 constexpr int64_t PONG_NS = 2 * SECOND_NS;
 /* A stranger is a client that has not shown the key of a member. */
 constexpr size_t STRANGERS_MAX = 32;
+constexpr size_t STRANGER_BURST = 8; /* messages in one read */
 constexpr size_t CONNECTIONS_PER_MEMBER = 8;
 constexpr size_t WAITING_MAX = 32;
 constexpr size_t UNSENT_MAX = 16 << 10;
@@ -328,6 +329,9 @@ static bool receive(struct client *c, const struct witness_message *m)
         conclude(c, retire(c));
         return true;
     case WITNESS_PONG:
+        if (!c->owes_pong) {
+            return false;
+        }
         c->owes_pong = false;
         serve_waiting(c->service);
         return true;
@@ -356,21 +360,36 @@ static void on_end(void *arg, const char *why)
     drop(arg);
 }
 
-static void on_data(void *arg, struct bytes data)
+/* Serves the complete messages. Returns the reason to drop the client, or NULL.
+ */
+static const char *serve_received(struct client *c)
 {
-    struct client *c = arg;
     struct witness_message m;
     enum status st;
-    buf_append(&c->received, data);
-    while ((st = witness_message_take(&c->received, &m)) == ST_OK &&
-           c->connection->unsent.size <= UNSENT_MAX && receive(c, &m)) {
+    size_t count = 0;
+    while ((st = witness_message_take(&c->received, &m)) != ST_NOT_FOUND) {
+        const bool is_flood = ++count > STRANGER_BURST && member_of(c) == 0;
+        if (is_flood || c->connection->unsent.size > UNSENT_MAX) {
+            return "too many messages have arrived at once";
+        }
+        if (st != ST_OK || !receive(c, &m)) {
+            return "a message is malformed or unexpected";
+        }
         if (!c->owes_pong) {
             loop_timer_at(c->timer,
                           loop_now_ns() + RAFT_WITNESS_SILENCE_MS * MS_NS);
         }
     }
-    if (st != ST_NOT_FOUND) {
-        refuse(c, "a message is malformed or unexpected");
+    return NULL;
+}
+
+static void on_data(void *arg, struct bytes data)
+{
+    struct client *c = arg;
+    buf_append(&c->received, data);
+    const char *refusal = serve_received(c);
+    if (refusal != NULL) {
+        refuse(c, refusal);
         drop(c);
     }
 }

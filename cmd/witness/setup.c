@@ -183,6 +183,9 @@ int ctl_witness_init(const struct args *a)
     install_if_missing(&m, WITNESS_UNIT);
     const bool is_new = load_or_create(&m, witness_directory(&m, dir),
                                        args_bool(a, "replace"), &state);
+    if (has_moved && m.has_systemd) {
+        run_systemctl("stop");
+    }
     if (has_moved) {
         settings_add(&settings, LISTEN_SETTING, listen.text);
         machine_make_directory(m.etc, 0755);
@@ -192,7 +195,7 @@ int ctl_witness_init(const struct args *a)
     (void)fflush(stdout);
     if (m.has_systemd) {
         run_systemctl("enable");
-        run_systemctl(has_moved ? "restart" : "start");
+        run_systemctl("start");
         (void)puts(WITNESS_UNIT " is enabled and running.");
     } else {
         (void)printf("This machine does not run systemd. Start the witness "

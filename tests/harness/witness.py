@@ -7,6 +7,7 @@ import signal
 import subprocess
 
 from harness import joined, rig, tap
+from harness import witness_protocol as wire
 
 
 class Witness(joined.Installation):
@@ -68,12 +69,52 @@ class Pair:
         return tap.wait_until(lambda: next(filter(leads, self.members), None), 30, "a leader", pause=0.1)
 
 
-def leads(member):
-    if member.process.poll() is not None:
-        return False
+def key_of(member):
+    return wire.Key(member.pki + "/machine.key")
+
+
+def status_of(member):
+    """Returns the numbers in `endpoint status`, or nothing if the member does not respond."""
     done = member.attempt("endpoint", "status", "-w", "fields", "--endpoints", member.url, "--command-timeout", "2s")
-    fields = dict(re.findall(r'^"(\w+)" : (.*)$', done.stdout, re.M))
-    return done.returncode == 0 and fields["Leader"] == fields["MemberID"]
+    return {name: int(value) for name, value in re.findall(r'^"(\w+)" : (\d+)$', done.stdout, re.M)}
+
+
+def leads(member):
+    status = member.process.poll() is None and status_of(member)
+    return bool(status) and status["Leader"] == status["MemberID"]
+
+
+def await_both(member, witness):
+    """Waits until `member` has an entry of a term that the witness has not granted, so that it lacks nothing that the
+    other has written alone. Returns its status, and the witness's term."""
+    key = key_of(member)
+
+    def has_later_term():
+        status = status_of(member)
+        if not status or try_put(member, "/both").returncode != 0:
+            return None
+        granted = wire.inspect(witness, key).term
+        return status["RaftTerm"] > granted and (status, granted)
+    return tap.wait_until(has_later_term, 90, "the return of " + member.name, pause=0.3)
+
+
+def freeze(victim, survivor, witness):
+    """Stops `victim` with SIGSTOP at a moment when it does not lead alone, as it may on a busy machine."""
+    key = key_of(survivor)
+    while True:
+        status, granted = await_both(survivor, witness)
+        victim.process.send_signal(signal.SIGSTOP)
+        os.waitid(os.P_PID, victim.process.pid, os.WSTOPPED)
+        record = wire.inspect(witness, key)
+        if record.term == granted or record.holder == status["MemberID"]:
+            return
+        victim.process.send_signal(signal.SIGCONT)
+
+
+def kill(victim, survivor, witness):
+    """Like freeze(), but the process ends."""
+    freeze(victim, survivor, witness)
+    victim.stop(signal.SIGKILL)
 
 
 def try_put(member, key, value="1", seconds=2) -> subprocess.CompletedProcess[str]:
