@@ -174,7 +174,8 @@ class Listener:
                 while body := wire.receive(connection):
                     self.bodies.append(body)
                     kind, *fields = wire.numbers(body)
-                    reply = [wire.RESPONSE, *fields[:2], wire.STARTING, *[0] * 7] if kind == wire.REQUEST else [wire.DONE, fields[0]]
+                    starting = [wire.RESPONSE, *fields[:2], wire.STARTING, *[0] * 7]
+                    reply = starting if kind == wire.REQUEST else [wire.DONE, fields[0]]
                     if self.responds:
                         connection.sendall(wire.frame(wire.encode(*reply)))
         except OSError:
