@@ -87,9 +87,10 @@ static void send_request(const struct replica *r, uint64_t witness,
 
 static void probe(struct replica *r)
 {
-    r->witness.probe = new_probe(r);
+    const struct raft_witness_request request = new_probe(r);
+    r->witness.probed_role = request.role;
     r->witness.probed_ns = r->options.now_ns(r->options.host);
-    send_request(r, active_id(r), &r->witness.probe);
+    send_request(r, active_id(r), &request);
 }
 
 static bool asks_for_vote(const struct raft_message *m)
@@ -115,13 +116,14 @@ void replica_send(struct replica *r, struct raft_message *take)
 
 static int64_t probe_interval_ms(const struct replica *r)
 {
-    const struct witness_link *l = &r->witness;
-    /* If this disk is lost now, `recover` should name the lost revisions. */
-    const bool has_lone_commits =
-        raft_leads_alone(r->raft) &&
-        raft_commit(r->raft) > l->probe.committed.index;
-    const bool is_starting = l->response.verdict == RAFT_WITNESS_STARTING;
-    return has_lone_commits || is_starting ? QUICK_PROBE_MS
+    /* A lone leader must reach a restored witness within its first seconds, and
+     * only a request reveals that the old connection is dead. If this disk is
+     * lost, `recover` should also be able to name the lost revisions. */
+    const bool is_alone = raft_leads_alone(r->raft);
+    const enum raft_witness_verdict last = r->witness.response.verdict;
+    const bool verdict_will_change =
+        last == RAFT_WITNESS_STARTING || last == RAFT_WITNESS_UNKNOWN_MEMBER;
+    return is_alone || verdict_will_change ? QUICK_PROBE_MS
                                            : RAFT_WITNESS_PROBE_MS;
 }
 
@@ -179,7 +181,7 @@ void replica_turn_witness(struct replica *r)
         l->shared_wall_ns = r->clock.wall_ns;
         l->shared_revision = store_revision(r->store);
     }
-    if (own_role(r) != l->probe.role) {
+    if (own_role(r) != l->probed_role) {
         probe(r);
     }
     log_changes(r);

@@ -9,7 +9,7 @@ struct witness_link {
     uint64_t id; /* the witness that the next fields are about; 0: none */
     enum witness_contact contact;
     struct raft_witness_response response; /* the last one */
-    struct raft_witness_request probe;     /* the last one */
+    enum raft_witness_role probed_role;    /* in the last probe */
     int64_t probed_ns;
     bool has_left; /* this member is stopping */
 
