@@ -32,4 +32,7 @@ bool api_identity_sign_out(const struct api_identity *i,
 int64_t api_auth_now_s(void);
 void api_auth_digest(struct bytes token, uint8_t ret[32]);
 
+/* The token in the call's metadata; empty if there is none. */
+struct bytes api_token_of(const struct grpc_call *grpc);
+
 #endif

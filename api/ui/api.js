@@ -14,11 +14,10 @@ const TIMEOUT = 4;
 const UNIMPLEMENTED = 12;
 const UNAVAILABLE = 14;
 export const UNAUTHENTICATED = 16;
-export const KEYS_MAX = 64; // in one transaction
-export const REQUEST_BYTES = 1 << 20; // of the values in one, apart from the largest
+const PLAIN_MAX = 256 << 10; // bytes of a value in an ordinary request
 export const VALUE_MAX = 8 << 20; // bytes that the page can write (API_PAGE_VALUE_TEXT in api/internal.h)
 const PART_MAX = 1 << 20; // bytes of a value in one response
-const ALONE_MAX = 4; // reads
+const GROUP_MAX = 64; // requests
 const REPLY_MS = 60000; // until a response begins; its body may take any time
 const UPLOAD_RATE = 10; // bytes per ms, on the slowest link
 
@@ -55,6 +54,7 @@ export const session = {
   token: "",
   isLink: false, // the page is served by `keelfs ui`, which asks for no password
   isSignedOut: false, // the member refuses the token
+  isEnding: false, // the token is being revoked, after which the page is loaded again
   signIn: null, // shows the sign-in dialog; set by session.js
 };
 
@@ -64,7 +64,8 @@ async function refusal(response) {
     return new Refused("etcdserver: request is too large", 0);
   }
   try {
-    const { message, code } = JSON.parse(text);
+    const parsed = JSON.parse(text);
+    const { message, code } = parsed.error?.message ? parsed.error : parsed; // a stream nests its error
     return new Refused(message ?? `The member responded with HTTP status ${response.status}.`, code);
   } catch {
     // A proxy has answered in place of the member.
@@ -74,17 +75,11 @@ async function refusal(response) {
 }
 
 export const isNobody = e => e.code === UNAUTHENTICATED || (e.code === 3 && e.message.endsWith("user name is empty"));
-const lost = error => (error.name === "AbortError" ? error
+export const lost = error => (error.name === "AbortError" ? error
   : Object.assign(new Refused(session.isLink ? LINK_GONE : MEMBER_GONE, 0), { isLost: true }));
 
-// An author record (lib/kv/author.h) with only the program, in hexadecimal.
-const PROGRAM_TAG = 8;
-const authorWith = program =>
-  [PROGRAM_TAG, program.length, ...new TextEncoder().encode(program)].map(byte => byte.toString(16).padStart(2, "0")).join("");
-
-// Returns the response.  local: the request needs no leader; quiet: do not ask the user to sign in;
-// program: the name to report for a write.
-async function open(path, body, { signal, local = false, quiet = false, program }) {
+// Returns the response.  local: the request needs no leader; quiet: do not ask the user to sign in.
+async function open(path, body, { signal, local = false, quiet = false }) {
   for (;;) {
     const used = session.token;
     const late = new AbortController();
@@ -96,7 +91,6 @@ async function open(path, body, { signal, local = false, quiet = false, program 
         headers: {
           "Content-Type": "application/json",
           ...(used && { Authorization: used }),
-          ...(program && { "Grpc-Metadata-Keelfs-Author": authorWith(program) }),
           ...(!local && { "Grpc-Metadata-Hasleader": "true" }), // fail at once instead of waiting for a leader
         },
         body,
@@ -143,64 +137,22 @@ async function read(request, signal) {
   return call("kv/range", { ...request, serializable: true }, { signal, local: true });
 }
 
-const gathered = new Map(); // groups of reads that are about to be sent
-
-// Answers reads of single keys without values from one listing.  A key beyond its end gets null.
-async function listTogether(requests) {
-  const keys = requests.map(request => decode(request.key));
-  const sorted = [...keys].sort();
-  const { header, more, kvs = [], extras, authors } = await read(
-    { ...requests[0], key: encode(sorted[0]), range_end: encode(sorted.at(-1) + "\0"), limit: 4 * KEYS_MAX, count_bounded: true });
-  return requests.map(({ key }, i) => {
-    const at = kvs.findIndex(kv => kv.key === key);
-    return at >= 0 ? { header, kvs: [kvs[at]], extras: [extras?.[at]], authors: [authors?.[at]] }
-      : more && keys[i] > decode(kvs.at(-1).key) ? null : { header };
-  });
-}
-
-// A transaction returns no attributes, sizes or authors.
-async function transactTogether(requests) {
-  const { header, responses } = await call("kv/txn", { success: requests.map(request => ({ request_range: request })) });
-  return responses.map(response => ({ ...response.response_range, header }));
-}
-
-// Sends the small reads that are made at the same time as one request.  If that fails, each is repeated alone.
-function readTogether(request) {
-  const id = request.keys_only ? `${request.revision} ${decode(request.key).replace(/[^/]*\/?$/, "")}` : "";
-  if (!gathered.has(id) || gathered.get(id).size === KEYS_MAX) {
-    const created = new Map();
-    gathered.set(id, created);
-    created.sent = Promise.resolve().then(() => {
-      gathered.delete(id);
-      return created.size <= ALONE_MAX ? [] : (id ? listTogether : transactTogether)([...created.keys()].map(text => JSON.parse(text))).catch(() => []);
-    });
-  }
-  const [group, text] = [gathered.get(id), JSON.stringify(request)];
-  if (!group.has(text)) {
-    const index = group.size;
-    group.set(text, group.sent.then(responses => responses[index] ?? read(request)));
-  }
-  return group.get(text);
-}
-
-// Maps the items with an asynchronous function, as many at a time as readTogether() combines.
-export async function mapInGroups(items, map, onProgress) {
+// Maps the items with an asynchronous function, GROUP_MAX at a time.
+export async function mapInGroups(items, map) {
   const results = [];
   while (results.length < items.length) {
-    onProgress?.(results.length);
-    results.push(...await Promise.all(items.slice(results.length, results.length + KEYS_MAX).map(item => map(item))));
+    results.push(...await Promise.all(items.slice(results.length, results.length + GROUP_MAX).map(item => map(item))));
   }
   return results;
 }
 
 // Reads a range of keys with their metadata.  `options` are further fields of the RangeRequest.
-// isSmall: the read may be combined with others; unless it has keys_only, it then returns no metadata.
-export async function range(from, end, { signal, isSmall, ...options } = {}) {
+export async function range(from, end, { signal, ...options } = {}) {
   const request = { key: encode(from), extended: true, authors: !options.scan, ...options };
   if (end !== null) {
     request.range_end = encode(end);
   }
-  const response = await (isSmall ? readTogether(request) : read(request, signal));
+  const response = await read(request, signal);
   const keys = (response.kvs || []).map((kv, i) => ({
     key: decode(kv.key),
     value: options.keys_only || options.scan ? null : decode(kv.value),
@@ -210,7 +162,6 @@ export async function range(from, end, { signal, isSmall, ...options } = {}) {
     lease: kv.lease || "0",
     size: Number(response.extras?.[i]?.value_size || 0),
     time: response.extras?.[i]?.mtime_ns,
-    wasMoved: !!response.extras?.[i]?.written_ns,
     author: response.authors?.[i]?.text ?? "",
     sum: response.extras?.[i]?.value_sum ?? 0,
     attrs: decode(response.extras?.[i]?.attrs),
@@ -242,30 +193,16 @@ export async function valueAt(key, revision = 0) {
   return item;
 }
 
-// Only the bytes of a key that exists.
-export const bytesAt = async (key, revision, isSmall) =>
-  (isSmall ? (await range(key, null, { revision, isSmall })).keys[0] : await valueAt(key, revision)).value;
-
 export const facts = async (key, revision = 0) =>
-  (await range(key, null, { keys_only: true, revision, isSmall: true })).keys[0];
+  (await range(key, null, { keys_only: true, revision })).keys[0];
 
-// Builds a compare that succeeds if the key's revision is still `seen`; 0 means that the key does not exist.
-export const unchanged = (key, seen) => ({ key: encode(key), result: "EQUAL", target: "MOD", mod_revision: seen });
-
-// Only a transaction's first value may exceed the member's limit on a request.
-export function transact(compare, operations, options) {
-  const sizeOf = operation => (operation.request_put ?? operation.request_put_attrs)?.value.length ?? 0;
-  const largest = operations.reduce((a, b) => (sizeOf(b) > sizeOf(a) ? b : a));
-  const plain = () => call("kv/txn", { compare, success: operations }, options);
-  return sizeOf(largest) <= REQUEST_BYTES / 4 ? plain()
-    : call("page/large-txn", { compare, success: [largest, ...operations.filter(one => one !== largest)] }, options)
-      .catch(error => (error.code === UNIMPLEMENTED ? plain() : Promise.reject(error))); // stock etcd, or its proxy
-}
-
-// Changes a key if its revision is still `seen`.
+// Changes a key if its revision is still `seen`; 0 means that the key does not exist.
 // Returns the new revision, or 0 if another client changed the key first.
-async function change(key, seen, operation) {
-  const response = await transact([unchanged(key, seen)], [operation]);
+async function change(key, seen, operation, size = 0) {
+  const request = { compare: [{ key: encode(key), result: "EQUAL", target: "MOD", mod_revision: seen }], success: [operation] };
+  const plain = () => call("kv/txn", request);
+  const response = await (size <= PLAIN_MAX ? plain()
+    : call("page/large-txn", request).catch(error => (error.code === UNIMPLEMENTED ? plain() : Promise.reject(error)))); // stock etcd, or its proxy
   return response.succeeded ? Number(response.header.revision) : 0;
 }
 
@@ -273,7 +210,7 @@ async function change(key, seen, operation) {
 export function put(key, value, seen, attrs = null) {
   const request = { key: encode(key), value: encode(value), ignore_lease: seen !== 0 };
   return change(key, seen, attrs === null ? { request_put: request }
-    : { request_put_attrs: { ...request, set_attrs: true, attrs: encode(attrs) } });
+    : { request_put_attrs: { ...request, set_attrs: true, attrs: encode(attrs) } }, value.length);
 }
 export const remove = (key, seen) =>
   change(key, seen, { request_delete_range: { key: encode(key) } });
@@ -295,13 +232,13 @@ function joinRevision(held, response) {
 }
 
 // Sends the requests on a stream, and yields its responses as they arrive.
-export async function* stream(path, requests, signal) {
-  const response = await open(path, requests.map(r => JSON.stringify(r)).join("\n"), { signal, local: true, quiet: true });
+export async function* stream(path, requests, options = { local: true, quiet: true }) {
+  const response = await open(path, requests.map(r => JSON.stringify(r)).join("\n"), options);
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
   const held = new Map();
   let parts = [];
   try {
-    for (let read; !(read = await reader.read()).done;) {
+    for (let read; !(read = await reader.read().catch(error => Promise.reject(lost(error)))).done;) {
       let at = 0;
       for (let end; (end = read.value.indexOf("\n", at)) >= 0; at = end + 1) {
         const message = JSON.parse(parts.join("") + read.value.slice(at, end));

@@ -1,10 +1,9 @@
 // Keys and values are byte strings: one character from 0 to 255 per byte, so they sort in byte order.
 
 export const INTERNAL = "\0keelfs/"; // the prefix of the mounts' internal keys
-// True for the private directory in which a share prepares and discards files, and for the keys in it.
-export const isInStage = key => /\.#keelfs-stage-[^/]*\//.test(key);
 export const encode = btoa;
 export const decode = text => atob(text || "");
+export const fromHex = text => text.replace(/../g, digits => String.fromCharCode(parseInt(digits, 16)));
 
 export function bytesOf(text) {
   const data = new TextEncoder().encode(text);
@@ -35,12 +34,24 @@ export function textOf(bytes) {
   }
 }
 
+const escaped = byte => "\\x" + byte.charCodeAt(0).toString(16).padStart(2, "0");
+
+// Like textOf(), but also accepts text in another encoding, such as Latin-1.  A byte that is not UTF-8 becomes "\xe4".
+export function readableText(bytes) {
+  const text = textOf(bytes);
+  if (text !== null || /[\0-\x08\x0e-\x1a\x1c-\x1f]/.test(bytes)) {
+    return text;
+  }
+  return bytes.replace(/[\xc2-\xdf][\x80-\xbf]|[\xe0-\xef][\x80-\xbf]{2}|[\xf0-\xf4][\x80-\xbf]{3}|[\x80-\xff]/g,
+    part => (part.length > 1 && textOf(part)) || [...part].map(escaped).join(""));
+}
+
 // Formats a key for display, escaping characters that are invisible or would reorder the surrounding text.
 // A space is invisible at the end of a name.
 export function nameOf(bytes) {
   const text = textOf(bytes);
   if (text === null) {
-    return bytes.replace(/[^\x20-\x7e]/g, c => "\\x" + c.charCodeAt(0).toString(16).padStart(2, "0"));
+    return bytes.replace(/[^\x20-\x7e]/g, escaped);
   }
   return text.replace(/[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]|\p{Zs}(?=\/|$)/gu, c => "\\u{" + c.codePointAt(0).toString(16) + "}");
 }

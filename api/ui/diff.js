@@ -1,7 +1,7 @@
 // Shows the differences between two values, line by line.
-import { textOf } from "./bytes.js";
+import { readableText } from "./bytes.js";
 import { concealed, count, el, size } from "./dom.js";
-import { XATTRS, describe, hasSameAttributes } from "./file.js";
+import { describe, xattrsOf } from "./file.js";
 import { diffArrays } from "./index.mjs"; // jsdiff
 
 const TEXT_MAX = 1 << 20; // bytes
@@ -52,7 +52,7 @@ export function difference(old, now) {
   const [a, b] = [old, now].map(item => item && describe(item));
   const values = () => valueDifference(old?.value ?? null, now?.value ?? null);
   return el("div", {}, a && b && a !== b ? el("p.attributes", {}, `Attributes changed from “${a}” to “${b}”.`) : null,
-    a && b && !hasSameAttributes(old, now, [XATTRS]) ? el("p.attributes", {}, "Extended attributes changed.") : null,
+    a && b && xattrsOf(old) !== xattrsOf(now) ? el("p.attributes", {}, "Extended attributes changed.") : null,
     old?.value === null || now?.value === null ? el("p.empty", {}, "The values are too large to compare.")
       : (old?.isSecret || now?.isSecret) && old?.value !== now?.value ? concealed("difference", values) : values());
 }
@@ -61,7 +61,7 @@ function valueDifference(old, now) {
   if (old === now) {
     return el("p.empty", {}, "The values are identical.");
   }
-  const [a, b] = [old ?? "", now ?? ""].map(v => (v.length > TEXT_MAX ? null : textOf(v)));
+  const [a, b] = [old ?? "", now ?? ""].map(v => (v.length > TEXT_MAX ? null : readableText(v)));
   if (a === null || b === null) {
     return el("p.empty", {}, `The values are binary or too large to compare: ${
       old === null ? "none" : size(old.length)} before, ${now === null ? "none" : size(now.length)} after.`);
@@ -80,7 +80,9 @@ function valueDifference(old, now) {
   const rows = [];
   let [left, isCut] = [0, false];
   const skipped = () => left > 0 && rows.push(el("div.skipped", {}, `${count(left, "unchanged line")}`));
+  let [oldNumber, newNumber] = [0, 0];
   all.forEach(([sign, line], i) => {
+    const numbers = { "data-old": sign === "+" ? "" : ++oldNumber, "data-new": sign === "-" ? "" : ++newNumber };
     if (!near.has(i) || rows.length >= LINES_MAX) {
       left++;
       isCut ||= sign !== "=";
@@ -90,12 +92,14 @@ function valueDifference(old, now) {
     left = 0;
     const [otherSign, other] = all[sign === "-" ? i + 1 : i - 1] ?? [];
     const text = lineText(sign, endsDiffer ? line : line.replace(/\n?$/, "\n"), sign !== "=" && otherSign === (sign === "-" ? "+" : "-") ? other : "");
-    rows.push(el(`${{ "-": "del", "+": "ins", "=": "div" }[sign]}.line`, {},
+    rows.push(el(`${{ "-": "del", "+": "ins", "=": "div" }[sign]}.line`, numbers,
       el("span.sign", {}, sign === "=" ? " " : sign), text || " "));
   });
   const [removed, added] = ["-", "+"].map(wanted => all.filter(([sign]) => sign === wanted).length);
   isCut || skipped();
-  return el(".diff", { role: "group", "aria-label": "Difference" }, isCut
+  const element = el(".diff", { role: "group", "aria-label": "Difference" }, isCut
     ? el("div.skipped", {}, `${count(removed, "line")} removed and ${added.toLocaleString("en")} added. Only the first are shown; 'keelfs diff' prints all.`)
     : null, rows);
+  element.style.setProperty("--digits", String(Math.max(oldNumber, newNumber)).length);
+  return element;
 }

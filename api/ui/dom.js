@@ -99,6 +99,9 @@ export function time(ns, form = "short") {
 const machineNames = new Map();
 const machineName = id => machineNames.get(id) || `machine ${id}`;
 
+// Puts the names of the machines into a message that has their IDs.
+export const withMachineNames = text => text.replace(/\bmachine (\w+)/g, (_, id) => machineName(id));
+
 // Names these machines in all authors, including those that are already shown.
 export function nameMachines(machines) {
   const renamed = new Set();
@@ -145,11 +148,12 @@ export function author(text) {
 }
 
 let timer;
-export function notice(text) {
+// The notice goes after a while, unless it `stays` until the next one or a click.
+export function notice(text, { stays = false } = {}) {
   const place = document.getElementById("notice");
   clearTimeout(timer);
   fill(place, text ? [el("span", {}, text), button("×", () => notice(""), { "aria-label": "Close this message" })] : []);
-  if (text) {
+  if (text && !stays) {
     timer = setTimeout(() => notice(""), 8000);
   }
 }
@@ -175,7 +179,7 @@ export function ask(title, fields, action, submit, properties = {}) {
         result = await submit(text => fill(progress, text));
         dialog.close();
       } catch (error) {
-        why.textContent = error.message;
+        fill(why, error.details ?? error.message);
       }
       go.disabled = cancel.disabled = false;
       fill(progress);

@@ -4,8 +4,9 @@ import { decode, nameOf } from "./bytes.js";
 import { mayRead } from "./session.js";
 
 const FORMAT = "\x01";
-export const NUMBER = 1, MODE = 2, UID = 3, GID = 4;
-export const TIMES = 5, KIND = 6, XATTRS = 8, CTIME = 9, CALL = 10;
+const MODE = 2, UID = 3, GID = 4, KIND = 6, XATTRS = 8;
+export const TIMES = 5, CTIME = 9, CALL = 10;
+const HARD_LINK = 11;
 const TRIAL = "user.keelfs-trial."; // lib/kv/trial.h
 const LINK = 10;
 const LINK_MAX = 4095;
@@ -25,7 +26,7 @@ function varint(bytes, at) {
 }
 
 // { tag, number, bytes } for each field of the key's record; none if the record is damaged.
-export function fieldsOf(item) {
+function fieldsOf(item) {
   const record = item?.attrs.startsWith(FORMAT) ? item.attrs : "";
   const fields = [];
   for (let at = 1; at < record.length;) {
@@ -40,9 +41,8 @@ export function fieldsOf(item) {
   return fields;
 }
 
+export const hasLinks = item => fieldsOf(item).some(one => one.tag === HARD_LINK);
 export const recordOf = fields => (fields.length > 0 ? FORMAT + fields.map(one => one.bytes).join("") : "");
-
-const varintOf = n => (n < 128 ? String.fromCharCode(n) : String.fromCharCode(n & 127 | 128) + varintOf(n >>> 7));
 
 // { name, value, encoded } for each extended attribute (lib/kv/xattr_codec.h).
 function xattrsIn(fields) {
@@ -58,32 +58,15 @@ function xattrsIn(fields) {
   return xattrs;
 }
 
-// The encoded extended attributes, as [those of a share's trial, the others].
-const splitXattrs = fields => [true, false].map(isTrial =>
-  xattrsIn(fields).filter(({ name }) => name.startsWith(TRIAL) === isTrial).map(one => one.encoded).join(""));
-
 // [name, value] for each attribute of a share's trial, without the names' common beginning.
 export const trialRecords = item => xattrsIn(fieldsOf(item)).filter(({ name }) => name.startsWith(TRIAL))
   .map(({ name, value }) => [name.slice(TRIAL.length), value]);
-export const trialOf = item => splitXattrs(fieldsOf(item))[0];
+export const trialOf = item => xattrsIn(fieldsOf(item)).filter(({ name }) => name.startsWith(TRIAL)).map(one => one.encoded).join("");
 
-// Replaces the trial attributes among the fields with those of the item, which may be null.
-export function withTrialOf(fields, item) {
-  const set = splitXattrs(fields)[1] + trialOf(item);
-  const xattrs = set ? [{ tag: XATTRS, bytes: varintOf(XATTRS) + varintOf(set.length) + set }] : [];
-  return [...fields.filter(one => one.tag < XATTRS), ...xattrs, ...fields.filter(one => one.tag > XATTRS)];
-}
-
-// Compares the kind, mode, owner and extended attributes, but not the times or a share's trial.
-export function hasSameAttributes(a, b, tags = [MODE, UID, GID, KIND, XATTRS]) {
-  const [x, y] = [a, b].map(item => recordOf(withTrialOf(fieldsOf(item), null).filter(one => tags.includes(one.tag))));
-  return x === y;
-}
+// The encoded extended attributes, without those of a share's trial.
+export const xattrsOf = item => xattrsIn(fieldsOf(item)).filter(({ name }) => !name.startsWith(TRIAL)).map(one => one.encoded).join("");
 
 const u32 = n => String.fromCharCode(n & 255, n >>> 8 & 255, n >>> 16 & 255, n >>> 24);
-
-// The times are valid only for the value with this checksum.
-export const withTimesFor = (fields, sum) => fields.map(one => (one.tag === TIMES ? { ...one, bytes: one.bytes.slice(0, -4) + u32(sum) } : one));
 
 export function crc32c(bytes) {
   let sum = ~0;

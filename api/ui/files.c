@@ -1,7 +1,4 @@
-/* The files of the web page, unchanged. A new file needs a row here.
- *
- * Debian 12's ccache overlooks a change of an embedded file, unless it finds
- * the word __TIME__ here. */
+/* The files of the web page, unchanged. A new file needs a row here. */
 
 #include "api/ui/files.h"
 
@@ -12,20 +9,11 @@ const struct ui_file ui_files[] = {
     {"api.js", TEXT {
 #embed "api.js" suffix(, 0)
     }},
-    {"batches.js", TEXT {
-#embed "batches.js" suffix(, 0)
-    }},
     {"bytes.js", TEXT {
 #embed "bytes.js" suffix(, 0)
     }},
     {"change_row.js", TEXT {
 #embed "change_row.js" suffix(, 0)
-    }},
-    {"changeset.js", TEXT {
-#embed "changeset.js" suffix(, 0)
-    }},
-    {"changeset_parts.js", TEXT {
-#embed "changeset_parts.js" suffix(, 0)
     }},
     {"current.js", TEXT {
 #embed "current.js" suffix(, 0)
@@ -87,9 +75,6 @@ const struct ui_file ui_files[] = {
     {"pointer.js", TEXT {
 #embed "pointer.js" suffix(, 0)
     }},
-    {"restore.js", TEXT {
-#embed "restore.js" suffix(, 0)
-    }},
     {"search.js", TEXT {
 #embed "search.js" suffix(, 0)
     }},
@@ -105,6 +90,9 @@ const struct ui_file ui_files[] = {
     {"style.css", TEXT {
 #embed "style.css" suffix(, 0)
     }},
+    {"tasks.js", TEXT {
+#embed "tasks.js" suffix(, 0)
+    }},
     {"tree.js", TEXT {
 #embed "tree.js" suffix(, 0)
     }},
@@ -113,9 +101,6 @@ const struct ui_file ui_files[] = {
     }},
     {"undo.js", TEXT {
 #embed "undo.js" suffix(, 0)
-    }},
-    {"undo_plan.js", TEXT {
-#embed "undo_plan.js" suffix(, 0)
     }},
     {"value.js", TEXT {
 #embed "value.js" suffix(, 0)

@@ -142,14 +142,17 @@ export class History {
       this.to.selectedIndex = 0;
     }
     this.chooser.hidden = false;
+    // Each comparison has an element of its own, so that a slow one cannot replace a later one.
+    const result = el("div", {}, el("p.state", {}, "Comparing…"));
+    fill(this.result, result);
     try {
       const [old, now] = await Promise.all([this.from, this.to].map(s => fileAt(this.key, Number(s.value))));
-      fill(this.result, difference(old, now));
+      fill(result, difference(old, now));
     } catch (error) {
-      fill(this.result, el("p.wrong", {}, error.message));
+      fill(result, el("p.wrong", {}, error.message));
     }
     if (entry) {
-      this.result.scrollIntoView({ block: "nearest" });
+      result.scrollIntoView({ block: "nearest" });
     }
   }
 }

@@ -38,7 +38,7 @@ export class KeysView {
     find.addEventListener("input", () => find.value === "" && this.find(""));
     const form = el("form.find", { role: "search", onsubmit: event => {
       event.preventDefault();
-      this.find(bytesOf(find.value));
+      this.find(bytesOf(find.value.trim() || find.value));
     } }, find, el("button", { type: "submit" }, "Search"), button("New key", () => this.create("")));
     this.side = el("div.side", {}, form, this.place);
     this.element = el("div.keys", {}, this.side, this.detail);

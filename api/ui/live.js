@@ -1,9 +1,7 @@
 // Recent changes, followed by new ones as they happen.
 import { DENIED, stream } from "./api.js";
 import { INTERNAL, decode, encode } from "./bytes.js";
-import { hasBursts } from "./changeset.js";
 import { readableBelow } from "./session.js";
-import { isTrialEvent } from "./trial.js";
 
 const KEPT = 1000; // changes, at first
 const GROWTH = 5;
@@ -19,20 +17,15 @@ const changeOf = (event, extra, author) => ({
   size: Number(extra?.value_size || 0),
   time: extra?.mtime_ns,
   author: author?.text ?? "",
-  version: Number(event.kv.version ?? 0),
-  created: Number(event.kv.create_revision ?? 0),
   lease: event.kv.lease || "0",
-  sum: extra?.value_sum ?? 0,
-  attrs: decode(extra?.attrs),
-  otherName: decode(extra?.moved_from ?? extra?.moved_to),
-  isAlong: !!extra?.along,
 });
 
 // Agents rewrite their reports at every step of a deployment (cmd/deploy/README.md).
 export const selectsReports = prefix => /^\/deploy\/[^/]+\/machines(\/|$)/.test(prefix);
 const isReport = key => /^\/deploy\/[^/]+\/machines\/./s.test(key);
-// A list of the changes below a prefix has reports only if the prefix asks for them.
-export const isListed = (change, prefix) => selectsReports(prefix) || !isReport(change.key) || hasBursts(change);
+const isFromMount = ({ author }) => / program=(?!keelfs( |$))/.test(author);
+// A list of the changes below a prefix has an agent's reports only if the prefix asks for them.
+export const isListed = (change, prefix) => selectsReports(prefix) || !isReport(change.key) || isFromMount(change);
 
 // One watch on the readable keys with a prefix.  It retains the last changes that isWanted() accepts.
 // With a `limit` of 0, it reads no history, and only passes new changes to its listeners.
@@ -46,9 +39,7 @@ export class ChangeLog {
     this.connections = 0;
     this.from = 0; // the first revision covered
     this.isCut = false; // older changes were dropped or not read
-    this.partial = 0; // the last revision of which changes were dropped
     this.listeners = new Set();
-    this.trialEvents = new Map();
   }
 
   listen(listener) {
@@ -67,7 +58,6 @@ export class ChangeLog {
     this.from = from;
     this.changes = [];
     this.isCut = false;
-    this.partial = 0;
     this.ranges = readableBelow(this.prefix).map(range => ({ ...range, next: from, count: 0 }));
   }
 
@@ -82,18 +72,11 @@ export class ChangeLog {
     this.control.abort(WIDER);
   }
 
-  narrow(prefix) {
-    this.prefix = prefix;
-    this.limit = KEPT / GROWTH;
-    this.widen();
-  }
-
   add(news) {
     const all = this.changes.concat(news).sort((a, b) => a.revision - b.revision);
     this.changes = all.slice(Math.max(0, all.length - 2 * this.limit));
     if (this.changes.length < all.length) {
-      this.partial = all.at(-this.changes.length - 1).revision;
-      this.cutAt(this.partial);
+      this.cutAt(all.at(-this.changes.length - 1).revision);
     }
   }
 
@@ -110,7 +93,7 @@ export class ChangeLog {
         watch_id: i + 1, extended: true, authors: true, no_values: true, splits: true,
       },
     }));
-    for await (const message of stream("watch", [...requests, { progress_request: {} }], signal)) {
+    for await (const message of stream("watch", [...requests, { progress_request: {} }], { signal, local: true, quiet: true })) {
       const events = message.events || [];
       if (message.compact_revision) {
         this.rewind(Number(message.compact_revision));
@@ -133,9 +116,6 @@ export class ChangeLog {
         this.cutAt(range.first);
       }
       const all = events.map((event, i) => changeOf(event, message.extras?.[i], message.authors?.[i]));
-      for (const change of this.limit > 0 ? all : []) {
-        change.isTrial = await isTrialEvent(change, this.trialEvents);
-      }
       const news = all.filter(change => !change.key.startsWith(INTERNAL) && this.isWanted(change));
       this.add(news);
       this.notify(this.state, news);

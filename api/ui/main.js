@@ -55,6 +55,6 @@ document.querySelector(".skip").onclick = event => {
   main.focus();
 };
 // A page restored from the browser's back/forward cache was frozen in the middle of its requests, so reload it.
-addEventListener("pageshow", event => event.persisted && location.reload());
+addEventListener("pageshow", event => event.persisted && !session.isEnding && location.reload());
 addEventListener("hashchange", () => hasLink() && location.reload());
 start();

@@ -51,9 +51,15 @@ export function readableBelow(prefix) {
 export const mayRead = key => user.rights.some(r => r.read && isIn(key, r.from, r.end));
 export const mayWrite = key => cluster.hasQuorum && user.rights.some(r => r.write && isIn(key, r.from, r.end));
 
+// Each sign-out stores a new mark that all tabs of this address share.  A tab that finds another mark than at its
+// sign-in ends its session too, even if it was showing another site or was discarded at the time.
+const MARK = `sign-out ${location.pathname}`;
+let signOutSeen = null;
+const hasMissedSignOut = () => !session.isLink && session.token !== "" && localStorage.getItem(MARK) !== signOutSeen;
+
 function keep() {
   if (user.name && !session.isLink) {
-    sessionStorage.setItem("user", JSON.stringify([user.name, session.token, user.rights, user.isRoot]));
+    sessionStorage.setItem("user", JSON.stringify([user.name, session.token, user.rights, user.isRoot, signOutSeen]));
   } else {
     sessionStorage.removeItem("user");
   }
@@ -62,6 +68,9 @@ function keep() {
 let label = ""; // who ran `keelfs ui`, whose user name in the cluster may be a machine's ID
 let asking = null;
 session.signIn = () => {
+  if (session.isEnding) {
+    throw Object.assign(new Error("You are not signed in."), { code: DENIED });
+  }
   asking ||= dialog().finally(() => {
     asking = null;
   });
@@ -82,6 +91,7 @@ async function dialog() {
     session.token = token;
     session.isSignedOut = false;
     user.name = name.value;
+    signOutSeen = localStorage.getItem(MARK);
     return true;
   });
   if (!done) {
@@ -104,18 +114,19 @@ async function signOut() {
     location.replace("about:blank");
     return;
   }
-  tabs.postMessage(user.name);
+  localStorage.setItem(MARK, `${Date.now()} ${Math.random()}`);
   await endSession();
 }
 
 // Revokes the token on all members, and forgets it.  A JWT stays valid until it expires.
 async function endSession() {
-  const failure = await call("page/sign-out", {}, { quiet: true, signal: AbortSignal.timeout(SIGN_OUT_MS) }).then(() => null, error => error);
   const { token } = session;
+  const revocation = call("page/sign-out", {}, { quiet: true, signal: AbortSignal.timeout(SIGN_OUT_MS) });
   session.token = "";
-  session.isSignedOut = true;
+  session.isSignedOut = session.isEnding = true;
   sessionStorage.removeItem("user");
   document.getElementById("main").hidden = true; // the user may decline the reload, to save an edit after signing in
+  const failure = await revocation.then(() => null, error => error);
   if (failure && !isNobody(failure)) {
     await ask("The session has not ended on the server", [el("p", {}, failure.message),
       el("p", {}, "This browser has forgotten the token. A copy of it would stay valid until it expires.")], "Retry", async () => {
@@ -125,12 +136,14 @@ async function endSession() {
       await sent.catch(error => isNobody(error) || Promise.reject(error));
     });
   }
+  session.isEnding = false;
   location.reload();
 }
 
-// The user's other tabs sign out too, whether or not they have the same token.
-const tabs = new BroadcastChannel(`sign-out ${location.pathname}`);
-tabs.onmessage = ({ data }) => data === user.name && !session.isLink && endSession();
+// A page that was frozen, or in the browser's back-forward cache, gets no storage event.
+for (const type of ["storage", "pageshow", "visibilitychange"]) {
+  addEventListener(type, () => hasMissedSignOut() && endSession());
+}
 
 function show() {
   document.getElementById("who").replaceChildren(...(user.name || session.isLink
@@ -162,7 +175,11 @@ export async function begin() {
   }
   const kept = sessionStorage.getItem("user");
   if (kept) {
-    [user.name, session.token, user.rights = [], user.isRoot = false] = JSON.parse(kept);
+    [user.name, session.token, user.rights = [], user.isRoot = false, signOutSeen = null] = JSON.parse(kept);
+    if (hasMissedSignOut()) {
+      await endSession();
+      throw new Error("You are signed out.");
+    }
     // Reading roles needs a quorum.  The stored copy only selects what to request; the member checks each request.
     await learnRights().catch(error => {
       if (!isQuorumError(error)) {

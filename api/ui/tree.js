@@ -55,7 +55,7 @@ export class Tree {
     const label = item.label ?? (nameOf(item.key.slice(parent.key.length)) || "(value of the directory key)");
     const level = parent ? parent.level + 1 : 1;
     const node = {
-      ...item, parent, level, children: [], next: undefined,
+      ...item, parent, level, children: [], listed: 0, next: undefined,
       from: item.from ?? item.key, end: item.end ?? (item.isFolder ? endOf(item.key) : ""),
     };
     node.size = el("span.size");
@@ -145,7 +145,12 @@ export class Tree {
   async load(node, more) {
     node.row.ariaBusy = more > 0 ? "true" : null;
     try {
-      const { found, next } = await list(node.key, node.from, node.end, Math.max(node.children.length + more, PAGE));
+      const { found, next } = await list(node.key, node.from, node.end, Math.max(node.listed + more, PAGE));
+      node.listed = found.length;
+      // The entry that leads to the selected key is shown even if it lies beyond the listed ones.
+      const { wanted } = node;
+      const beyond = next !== null && wanted > found.at(-1).key ? (await list(node.key, wanted, node.end, 1)).found : [];
+      found.push(...beyond.filter(item => item.key === wanted));
       const known = new Map(node.children.map(child => [child.key, child]));
       node.children = found.map(item => {
         const child = known.get(item.key) ?? this.node(item, node);
@@ -159,14 +164,19 @@ export class Tree {
       node.next = next;
       const rest = next === null ? null : el("li.rest", { role: "none" },
         button(`Show ${PAGE} more`, async () => {
-          const shown = node.children.length;
+          const shown = node.listed;
           await this.loadOrRetry(node, PAGE);
           node.children[shown]?.row.focus();
         }));
       const none = found.length === 0 ? el("li.rest", { role: "none" }, "No keys") : null;
       const about = el("li.rest.about", { role: "none", identity: 0 }, el("a", { href: linkTo(node.key, "folder") }, "Open this folder"));
       about.style.setProperty("--level", node.level);
-      redraw(node.group, about, node.children.map(c => c.element), rest, none);
+      const elements = node.children.map(child => child.element);
+      redraw(node.group, about, elements.slice(0, node.listed), rest, elements.slice(node.listed), none);
+      // Tab enters the tree at one row, which may have been removed.
+      if (!this.element.querySelector('.row[tabindex="0"]')) {
+        this.moveTo(node.row, false);
+      }
     } finally {
       node.row.removeAttribute("aria-busy");
     }
@@ -199,8 +209,13 @@ export class Tree {
   async reveal(key) {
     let at = this.roots.find(root => key.startsWith(root.key) && (key === root.key || isIn(key, root.from, root.end)));
     while (at && at.key !== key) {
+      const slash = key.indexOf("/", at.key.length);
+      const wanted = at.wanted = slash < 0 ? key : key.slice(0, slash + 1);
       await this.open(at);
-      at = at.children.find(c => c.key === key || (c.isFolder && key.startsWith(c.key)));
+      if (at.next && !at.children.some(child => child.key === wanted)) {
+        await this.loadOrRetry(at, 0);
+      }
+      at = at.children.find(child => child.key === wanted);
     }
     this.select(at ?? null);
     at?.row.scrollIntoView({ block: "nearest" });

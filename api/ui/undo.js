@@ -1,23 +1,19 @@
 // Compares a folder with its past, and restores it.
-import { range } from "./api.js";
-import { fitsOneRevision, obstacleIn, restoreAll } from "./batches.js";
-import { nameOf } from "./bytes.js";
+import { decode, nameOf } from "./bytes.js";
 import { snapshot } from "./current.js";
 import { difference } from "./diff.js";
 import { ask, author, button, count, el, field, fill, notice, time, timeText } from "./dom.js";
 import { fileAt } from "./file.js";
-import { selectsReports } from "./live.js";
-import { authorsBetween, differences, revisionAt } from "./past.js";
-import { isRegistration, releaseWarnings, revertCommand, withoutSpared } from "./restore.js";
+import { authorsBetween, revisionAt } from "./past.js";
 import { mayWrite } from "./session.js";
+import { messageElements, readingTask, writingTask } from "./tasks.js";
 import { revert } from "./value.js";
 
-const SHOWN = 200; // differences
-const FOUND_MAX = 100000; // differences that the page restores
 const AUTHORS_SHOWN = 5; // for each key
 const HOUR = 3600000; // ms
 const SHORTCUTS = [["An hour ago", HOUR], ["A day ago", 24 * HOUR], ["A week ago", 7 * 24 * HOUR]];
 
+// `old` and `now` are the key's revisions, or 0 where it did not exist.
 // `past` has the compared revisions `before` and `after`, and isCurrent if `after` was the newest.
 function row(change, past, authors = new Map()) {
   const { key, old, now } = change;
@@ -25,11 +21,11 @@ function row(change, past, authors = new Map()) {
   const body = el("div");
   const show = async () => {
     const [a, b] = await Promise.all([old && fileAt(key, past.before), now && fileAt(key, past.after)]);
-    fill(body, difference(a ?? null, b ?? null), old && past.isCurrent && mayWrite(key)
+    fill(body, difference(a || null, b || null), old && past.isCurrent && mayWrite(key)
       ? el(".actions", {}, button("Restore", async event => {
         event.target.disabled = true;
-        notice(await revert(key, old.revision, now?.revision ?? 0, past.before));
-      }, { "aria-label": `Restore ${nameOf(key)} to revision ${old.revision}` })) : null);
+        event.target.disabled = await revert(key, old, past.after, past.before);
+      }, { "aria-label": `Restore ${nameOf(key)} to revision ${old}` })) : null);
   };
   const ontoggle = () => {
     body.hidden = !details.open;
@@ -39,41 +35,38 @@ function row(change, past, authors = new Map()) {
   };
   const details = el("details", { ontoggle },
     el("summary", {}, el(`span.what.${what}`, {}, what), " ", el("bdi.key", {}, nameOf(key)),
-      isRegistration(change) ? el("span.how", {}, " (has a lease)") : null));
+      change.has_lease ? el("span.how", {}, " (has a lease)") : null));
   const newest = [...authors].sort((a, b) => Number(b[1]) - Number(a[1]));
   return el("li", {}, details, newest.slice(0, AUTHORS_SHOWN).map(([text, ns]) => el(".by", {}, el("span.when", {}, time(ns, "full")), author(text))),
     newest.length > AUTHORS_SHOWN ? el("span.author", {}, `and ${count(newest.length - AUTHORS_SHOWN, "earlier author")}`) : null, body);
 }
 
-const commandFor = (folder, past) => revertCommand(folder, past.before, "--prefix --non-atomic ");
-
-async function confirmRestore(folder, changes, past, result) {
-  const deleted = changes.filter(change => !change.old).length;
+async function confirmRestore(folder, range, found, past, result) {
   const done = await ask("Restore this folder?", [el("p.key", {}, nameOf(folder) || "All keys"),
-    el("p", {}, `This restores ${count(changes.length - deleted, "key")} and deletes ${count(deleted, "key")}, in ${
-      fitsOneRevision(changes) ? "one revision" : "several revisions, which other clients see one by one"}.`),
-    ...releaseWarnings(changes).map(text => el("p.wrong", {}, text))],
-  "Restore", showProgress => restoreAll(changes, past.before, past.after, { command: commandFor(folder, past), showProgress }));
+    el("p", {}, `This restores ${count(found.restored, "key")} and deletes ${count(found.deleted, "key")}, in ${
+      found.is_atomic ? "one revision" : "several revisions, which other clients see one by one"}.`),
+    el("p.wrong", {}, messageElements(found.messages))],
+  "Restore", showProgress => {
+    showProgress("Restoring…");
+    return writingTask({ action: "RESTORE", to: past.before, compared: past.after }, range, showProgress);
+  });
   if (done) {
-    fill(result, el("p", {}, `Restored ${count(changes.length, "key")} as revision ${done.revision}. ` +
-      `To undo that, restore revision ${fitsOneRevision(changes) ? done.revision - 1 : past.after}.${done.warning}`));
+    // Nothing is left to write if an earlier attempt has only lost its response.
+    const outcome = done.revision ? `Restored ${count(done.keys, "key")} as revision ${done.revision}.` : "The keys are restored already.";
+    const isWhole = done.keys >= found.restored + found.deleted;
+    fill(result, el("p", {}, `${outcome} To undo that, restore revision ${isWhole ? done.began_at : past.after}.`),
+      el("p.wrong", {}, messageElements(done.messages)));
   }
 }
 
 // The button that restores all the differences, or the reason why there is none.
-function restoreControl(folder, found, past, result) {
-  const isSparedReport = ({ key, now }) => now && /^\/deploy\/[^/]+\/machines\/[^/]+$/.test(key) && !selectsReports(folder);
-  const changes = withoutSpared(found, change => isRegistration(change) || isSparedReport(change));
-  const reports = found.filter(isSparedReport).length;
-  const spared = found.filter(isRegistration).length;
-  const obstacle = found.length > FOUND_MAX ? `The page restores at most ${count(FOUND_MAX, "key")}.` : obstacleIn(changes);
-  const why = obstacle ? [obstacle, " Run: ", el("code.command", {}, commandFor(folder, past))]
-    : changes.every(change => mayWrite(change.key)) ? null : "You cannot write all of these keys.";
+function restoreControl(found, restore) {
+  const { spared, reports, restored, deleted } = found;
   return [
     spared > 0 ? el("p.state", {}, `A restore leaves ${count(spared, "key")} with a lease alone, because running programs own such keys.`) : null,
     reports > 0 ? el("p.state", {}, `A restore leaves ${count(reports, "report of an agent", "reports of agents")} alone.`) : null,
-    why ? el("p.state", {}, why) : changes.length === 0 ? null : el(".actions", {},
-      button(`Restore ${count(changes.length, "key")}`, () => confirmRestore(folder, changes, past, result), { class: "main" })),
+    !found.differences.every(({ key, has_lease: hasLease }) => hasLease || mayWrite(key)) ? el("p.state", {}, "You cannot write all of these keys.")
+      : restored + deleted === 0 ? null : el(".actions", {}, button(`Restore ${count(restored + deleted, "key")}`, restore, { class: "main" })),
   ];
 }
 
@@ -94,21 +87,16 @@ export function undoSection(folder, from, end) {
       return;
     }
     before.value = first;
-    // This read also fails if the revision is compacted or in the future.
-    const { revision: newest } = await range(from, end, { scan: true, limit: 1, revision: first });
-    const past = { before: first, after: Number(after.value) || newest, isCurrent: !after.value };
-    const found = [];
-    for await (const change of differences(from, end, past.before, past.after)) {
-      if (found.push(change) > (past.isCurrent ? FOUND_MAX : SHOWN)) {
-        break;
-      }
-    }
+    const found = await readingTask({ action: "COMPARE", to: first, compared: Number(after.value) }, { from, end });
+    const past = { before: first, after: found.compared, isCurrent: !Number(after.value) };
+    const differences = found.differences = found.differences.map(change => ({ ...change, key: decode(change.key) }));
     const { authors, isWhole } = await authorsBetween(from, end, Math.min(first, past.after), Math.max(first, past.after));
-    const parts = [el("p.state", {}, found.length === 0 ? "No differences." : found.length > SHOWN ? `The first ${count(SHOWN, "key")} that differ:`
-      : `${count(found.length, "key")} ${found.length === 1 ? "differs" : "differ"} from revision ${first}:`),
-    el("ol.differences", {}, found.slice(0, SHOWN).map(change => row(change, past, authors.get(change.key)))),
+    const parts = [el("p.state", {}, found.count === 0 ? "No differences."
+      : found.count > differences.length ? `The first ${differences.length} of ${count(found.count, "key")} that differ:`
+        : `${count(found.count, "key")} ${found.count === 1 ? "differs" : "differ"} from revision ${first}:`),
+    el("ol.differences", {}, differences.map(change => row(change, past, authors.get(change.key)))),
     isWhole ? null : el("p.state", {}, "There are too many changes to list all their authors. The later ones are missing."),
-    past.isCurrent ? restoreControl(folder, found, past, result) : null].flat();
+    past.isCurrent ? restoreControl(found, () => confirmRestore(folder, { from, end }, found, past, result)) : null].flat();
     const isAffected = ({ key, revision }) => revision > past.after && key.startsWith(folder);
     fill(result, past.isCurrent ? snapshot(parts, isAffected, "The folder may have changed since. Compare again.") : parts);
   };

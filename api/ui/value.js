@@ -1,14 +1,14 @@
 // The view of one key, which shows and edits its value.
 import { VALUE_MAX, cluster, facts, isInDoubt, put, range, remove, valueAt } from "./api.js";
-import { arrayOf, bytesOf, dump, endOf, nameOf, textOf } from "./bytes.js";
+import { arrayOf, bytesOf, dump, encode, endOf, nameOf, readableText, textOf } from "./bytes.js";
 import { Follower } from "./current.js";
 import { difference } from "./diff.js";
 import { ask, author, button, concealed, count, el, field, fill, notice, redraw, size, time } from "./dom.js";
 import { confirmSyntax, openEditor } from "./editor.js";
-import { CALL, CTIME, TIMES, crc32c, describe, directoriesOf, fieldsFor, fileAt, fileOf, recordOf } from "./file.js";
+import { CALL, CTIME, TIMES, crc32c, describe, directoriesOf, fieldsFor, fileAt, fileOf, hasLinks, recordOf } from "./file.js";
 import { History } from "./history.js";
-import { hasLinks, restore, revertCommand } from "./restore.js";
 import { mayRead, mayWrite } from "./session.js";
+import { writingTask } from "./tasks.js";
 
 const LOADED_MAX = 4 << 20; // bytes; larger values are only downloaded
 const SHOWN_MAX = 64 << 10;
@@ -34,12 +34,13 @@ async function readFile(file) {
 const isTyped = value => value.length <= TYPED_MAX && textOf(value) !== null;
 
 function valueBox(value) {
-  const text = textOf(value);
+  const text = readableText(value);
   const isCut = text === null ? value.length > DUMPED_MAX : text.length > SHOWN_MAX;
   return [
     value === "" ? el("p.empty", {}, "The value is empty.") : el("pre.value", { tabindex: "0", "aria-label": "Value" },
       text === null ? dump(value.slice(0, DUMPED_MAX)) : text.slice(0, SHOWN_MAX)),
-    text === null ? el("p.state", {}, "The value is binary, and is shown in hexadecimal.") : null,
+    text === null ? el("p.state", {}, "The value is binary, and is shown in hexadecimal.")
+      : textOf(value) === null ? el("p.state", {}, "The text is not UTF-8, so some bytes are shown as \\xNN, and it cannot be edited here.") : null,
     isCut ? el("p.state", {}, `Only the beginning is shown. Download the value to get all ${size(value.length)}.`) : null,
   ];
 }
@@ -60,7 +61,7 @@ export async function confirmPlace(key) {
 export class KeyView {
   constructor(key) {
     this.key = key;
-    // The open editor.  base: the key when editing began, at store revision `at`; seen: the key that Save replaces;
+    // The open editor.  base: the key when editing began, at store revision `at`; seen: the key that Save replaces, at `seenAt`;
     // inputs: the number of changes by the user; sent: the saves that were tried.
     this.edit = null;
     this.head = el("div");
@@ -152,7 +153,7 @@ export class KeyView {
   // value: null if it cannot be edited as text.
   begin(value) {
     const isLink = this.now && fileOf(this.now).isLink && value !== null;
-    const edit = this.edit = { base: this.now, at: this.nowAt, seen: this.now, inputs: 0, acknowledged: 0, sent: [] };
+    const edit = this.edit = { base: this.now, at: this.nowAt, seen: this.now, seenAt: this.nowAt, inputs: 0, acknowledged: 0, sent: [] };
     const target = el("input", { spellcheck: "false", autocapitalize: "none", onkeydown: event => event.key === "Enter" && store() });
     const place = el("div.editor");
     const file = el("input", { type: "file", onchange: () => (place.inert = file.files.length > 0) });
@@ -173,16 +174,26 @@ export class KeyView {
         if (isWanted && (edit.base || await confirmPlace(this.key)) && (isLink || await confirmSyntax(this.key, bytes, edit.base?.value))) {
           await this.store(edit, bytes, inputs);
         }
-      }).catch(error => fill(this.trouble, el("p.wrong", {}, !isInDoubt(error) ? error.message
-        : `It is not known yet whether the edit was saved. ${error.message}`))).then(() => this.load());
+      }).catch(error => {
+        const isUnexplained = isInDoubt(error) && !error.message.startsWith("It is not known");
+        fill(this.trouble, el("p.wrong", {}, isUnexplained ? "It is not known yet whether the edit was saved. " : null, error.message));
+        isInDoubt(error) ? this.trouble.scrollIntoView({ block: "nearest" }) : this.revealTrouble();
+      }).then(() => this.load()).then(() => {
+        if (edit === this.edit && edit.isRefused) {
+          edit.isRefused = false;
+          this.revealTrouble();
+        }
+      });
     };
     const onInput = this.body.oninput = () => edit.inputs++;
-    this.trouble = el("div", { role: "alert" });
+    this.trouble = el("div.trouble", { role: "alert" });
+    edit.cancel = button("Cancel", () => this.cancel());
+    edit.status = el("span.state", { role: "status" });
     fill(this.body,
       value === null ? el("p.state", {}, "This value cannot be edited as text. Upload a file to replace it.")
         : isLink ? field("New link target", target) : el("div.field", {}, el("span", {}, "New value"), place),
       isLink ? null : field(value === null ? "File" : "Or upload a file", file), this.trouble,
-      el(".actions", {}, button("Save", store, { class: "main" }), button("Cancel", () => this.cancel())));
+      el(".actions", {}, button("Save", store, { class: "main" }), edit.cancel, edit.status));
     if (isLink) {
       target.value = textOf(value);
       target.focus();
@@ -193,17 +204,32 @@ export class KeyView {
     }
   }
 
+  // A save that is on its way cannot be taken back, so Cancel waits for it.
+  showSaving(edit, text) {
+    edit.cancel.disabled = text !== "";
+    fill(edit.status, text ? [el("progress"), " ", text] : null);
+  }
+
+  // The editor can fill the window, and hide what is below it.
+  revealTrouble() {
+    this.trouble.scrollIntoView({ block: "nearest" });
+    notice("Your edit is not saved. The reason is below the editor.");
+  }
+
   // `inputs` is edit.inputs as of the value.
   async store(edit, value, inputs) {
-    const { base, at, seen } = edit;
+    const { base, at, seen, seenAt } = edit;
     const sent = { inputs, size: value.length, sum: crc32c(value), revision: 0, warning: "" };
     let attrs = null;
     edit.sent.push(sent);
     this.trouble.querySelector(":scope > .wrong")?.remove();
+    this.showSaving(edit, value.length > TYPED_MAX ? `Saving ${size(value.length)}…` : "Saving…");
     try {
       if (base && (!seen || fileOf(seen).kind !== fileOf(base).kind)) {
         // The file was deleted or replaced by another kind.  Restore its attributes, so that a private file stays private.
-        Object.assign(sent, await restore(this.key, at, value, seen?.revision ?? 0));
+        fieldsFor(base, value); // throws if the value is no link target
+        const done = await writingTask({ action: "RESTORE", to: at, compared: seenAt, has_value: true, value: encode(value) }, { from: this.key });
+        Object.assign(sent, { revision: done.revision, warning: warningIn(done) });
       } else {
         // A put without the record would make a link a file, and split a hard link.
         if (base && (fileOf(base).isLink || hasLinks(seen))) {
@@ -214,7 +240,10 @@ export class KeyView {
     } catch (error) {
       sent.isInDoubt = isInDoubt(error);
       throw error;
+    } finally {
+      this.showSaving(edit, "");
     }
+    edit.isRefused = sent.revision === 0;
     if (sent.revision !== 0) {
       // Until the key has been read again, this stands for it.
       this.now = { key: this.key, lease: "0", ...(seen ?? base), ...sent, value, attrs: attrs ?? (seen ?? base)?.attrs ?? "",
@@ -239,7 +268,7 @@ export class KeyView {
     const hasMore = edit?.sent.includes(sent) && edit.inputs > sent.inputs;
     notice(`Saved as revision ${now.revision}.${hasMore ? " What you typed meanwhile is not saved yet." : ""}${sent.warning}`);
     if (hasMore) {
-      Object.assign(edit, { base: now, seen: now, at: this.nowAt, sent: [] });
+      Object.assign(edit, { base: now, seen: now, at: this.nowAt, seenAt: this.nowAt, sent: [] });
       fill(this.trouble);
     } else if (edit?.sent.includes(sent)) {
       this.closeEditor();
@@ -256,8 +285,10 @@ export class KeyView {
       return;
     }
     edit.warned = revision;
+    const { nowAt } = this;
     const replace = event => {
       edit.seen = theirs;
+      edit.seenAt = nowAt;
       edit.acknowledged++;
       fill(event.target.closest(".conflict"), el("p", {}, theirs ? `Save will overwrite revision ${revision}.` : "Save will recreate the key."));
     };
@@ -270,10 +301,8 @@ export class KeyView {
 
   async delete() {
     const seen = this.now.revision;
-    const revision = await ask("Delete this key?", [el("p.key", {}, nameOf(this.key)), this.now.size <= VALUE_MAX
-      ? el("p", {}, "You can restore it from its history until that is compacted.")
-      : el("p.wrong", {}, `The page cannot restore more than ${size(VALUE_MAX)}. Until the history is compacted, this can: `,
-        el("code.command", {}, revertCommand(this.key, this.nowAt)))], "Delete", async () => {
+    const revision = await ask("Delete this key?", [el("p.key", {}, nameOf(this.key)),
+      el("p", {}, "You can restore it from its history until that is compacted.")], "Delete", async () => {
       const done = await remove(this.key, seen);
       if (done === 0 && await facts(this.key)) { // an earlier attempt may have lost its reply
         throw new Error("Another client changed this key, so it was not deleted. Cancel and review the change.");
@@ -288,24 +317,25 @@ export class KeyView {
 
   goBack(revision) {
     const [newest] = this.history.entries;
-    const seen = newest.isDeletion ? 0 : newest.revision;
-    this.restoring ??= this.enqueue(async () => notice(await revert(this.key, revision, seen)))
+    this.restoring ??= this.enqueue(() => revert(this.key, revision, newest.revision))
       .then(() => this.load()).then(() => (this.restoring = null));
   }
 }
 
-// Restores a key's old value and attributes if its revision is still `seen`, and reports the result to the user.
-// `at` is a later revision with the same value; the parent directories are restored from that revision.
-export async function revert(key, revision, seen, at = revision) {
+const warningIn = ({ messages }) => messages.map(line => ` ${line}`).join("");
+
+// Restores a key's old value and attributes unless the key was written after the revision `seenAt`, and reports the
+// result to the user.  `at` is a later revision with the same value; the parent directories are restored from that
+// revision.  Resolves to true if the key is restored.
+export async function revert(key, revision, seenAt, at = revision) {
+  notice(`Restoring revision ${revision}…`, { stays: true });
   try {
-    if ((await facts(key, at)).size > VALUE_MAX) {
-      return `The page cannot restore more than ${size(VALUE_MAX)}. Run: ${revertCommand(key, at)}`;
-    }
-    const old = await valueAt(key, at);
-    const done = await restore(key, at, old.value, seen);
-    return done.revision ? `Restored revision ${revision} as revision ${done.revision}.${done.warning}`
-      : "Another client changed this key, so nothing was restored. Review the change and retry.";
+    const done = await writingTask({ action: "RESTORE", to: at, compared: seenAt }, { from: key });
+    notice(done.revision ? `Restored revision ${revision} as revision ${done.revision}.${warningIn(done)}`
+      : `The key is already as it was in revision ${revision}.`);
+    return true;
   } catch (error) {
-    return isInDoubt(error) ? `It is not known whether the key was restored; see its history. ${error.message}` : error.message;
+    notice(error.message, { stays: true });
+    return false;
   }
 }

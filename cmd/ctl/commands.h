@@ -88,6 +88,7 @@ CTL_COMMAND(changes);
 CTL_FLAGS(changes);
 CTL_COMMAND(undo);
 CTL_FLAGS(undo);
+CTL_COMMAND(page_task);
 
 CTL_COMMAND(make_mirror);
 CTL_FLAGS(make_mirror);

@@ -26,6 +26,9 @@ void session_default_timeout(int64_t ms);
  * still detect a dead member. */
 #define SESSION_MAINTENANCE_MS ((int64_t)30 * 60 * 1000)
 
+/* Makes all further reads serializable, so that they need no quorum. */
+void session_read_locally(void);
+
 /* Sets the author that further requests report. It is borrowed. */
 void session_set_author(struct bytes author);
 

@@ -5,6 +5,13 @@
 
 void session_pack(struct buf *to, const ProtobufCMessage *message)
 {
+    Etcdserverpb__RangeRequest local;
+    if (session.reads_locally &&
+        message->descriptor == &etcdserverpb__range_request__descriptor) {
+        local = *(const Etcdserverpb__RangeRequest *)message;
+        local.serializable = true;
+        message = &local.base;
+    }
     const size_t size = protobuf_c_message_get_packed_size(message);
     (void)protobuf_c_message_pack(message, buf_extend(to, size));
 }

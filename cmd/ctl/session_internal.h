@@ -57,6 +57,7 @@ struct session {
     bool is_waiting;            /* the event loop is running */
     bool timed_out;
     bool catches_signals;
+    bool reads_locally;
     bool has_event; /* a connection, stream or timer had an event */
 };
 extern struct session session;

@@ -93,7 +93,7 @@ static void back_off(struct backoff *b, int64_t first_ms)
 void stream_open(struct stream *s, const char *path)
 {
     struct backoff backoff = {0};
-    while (!stream_try(s, path, true)) {
+    while (!stream_try(s, path, !session.reads_locally)) {
         /* Retry only if the connection is up and the error is temporary, as
          * when the login failed because the cluster has no leader. */
         if (!channel_is_ready(&session.cluster->channel) ||

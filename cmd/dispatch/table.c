@@ -863,6 +863,12 @@ static const struct ctl_command internal[] = {
      .run = ctl_lock_keeper,
      .flags = ctl_lock_keeper_flags,
      .is_exact = true},
+    {.name = "page-task",
+     .help = "List changes, undo or restore for the web page; a member or "
+             "'keelfs ui' runs this",
+     .connection = CTL_NO_CLUSTER,
+     .run = ctl_page_task,
+     .is_exact = true},
     {.name = "reporter",
      .help = "Watch this machine's services for 'keelfs status'; systemd runs "
              "this",

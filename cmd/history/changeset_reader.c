@@ -15,10 +15,8 @@
 #define SURROUNDING   10000 /* revisions on each side of them */
 #define PAGE          1000  /* keys */
 
-static void add_part(struct changeset_reader *r, struct bytes key,
-                     enum selection_kind kind)
+static void add_part(struct changeset_reader *r, struct selection s)
 {
-    const struct selection s = select_keys("", key, kind);
     const Etcdserverpb__RangeResponse *first = selection_read_first(&s, 0);
     if (first != NULL) {
         r->now = session_revision(first->header);
@@ -45,9 +43,10 @@ struct changeset_reader changeset_reader_of(const struct selection *s)
     r.directory = buf_bytes(&prefix);
     if (prefix.size > s->key.size || s->kind == SELECT_DIRECTORY) {
         r.all.named = (struct bytes){prefix.data, prefix.size - 1};
-        add_part(&r, r.all.named, SELECT_KEY);
+        add_part(&r, select_keys("", r.all.named, SELECT_KEY));
     }
-    add_part(&r, r.directory, SELECT_PREFIX);
+    add_part(&r,
+             s->is_partial ? *s : select_keys("", r.directory, SELECT_PREFIX));
     if (r.parts_count == 0) {
         ctl_fail(CTL_ERROR, "permission denied: name a file or directory that "
                             "your roles let you read");
@@ -57,6 +56,9 @@ struct changeset_reader changeset_reader_of(const struct selection *s)
 
 bool changeset_reader_covers(const struct changeset_reader *r, struct bytes key)
 {
+    if (r->parts[0].is_partial) {
+        return selection_has_key(&r->parts[0], key);
+    }
     return bytes_equal(key, r->all.named) ||
            bytes_starts_with(key, r->directory);
 }
@@ -266,8 +268,11 @@ struct changeset_reader changeset_surroundings(const struct changeset_reader *r,
          size++) {
         wide.directory = (struct bytes){r->directory.data, size};
         if (size == 0 || r->directory.data[size - 1] == '/') {
-            add_part(&wide, wide.directory, SELECT_PREFIX);
+            add_part(&wide, select_keys("", wide.directory, SELECT_PREFIX));
         }
+    }
+    if (wide.parts_count == 0 && r->parts[0].is_partial) {
+        add_part(&wide, r->parts[0]);
     }
     if (wide.parts_count > 0) {
         wide.now =

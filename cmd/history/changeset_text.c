@@ -15,8 +15,14 @@
 #define ATTRIBUTES_VERB "changed the attributes of"
 #define NAMES_MAX       3 /* for each verb */
 
+void (*summary_name_writer)(struct buf *to, struct bytes key);
+
 void summary_put_name(struct buf *to, struct bytes key, struct bytes directory)
 {
+    if (summary_name_writer != NULL) {
+        summary_name_writer(to, key);
+        return;
+    }
     const bool is_below =
         key.size > directory.size && bytes_starts_with(key, directory);
     quote_put(to, is_below ? bytes_after(key, directory.size) : key,

@@ -17,6 +17,8 @@ struct summary_item {
 void summary_put(struct buf *to, struct summary_item *items, size_t count,
                  struct bytes directory);
 void summary_put_name(struct buf *to, struct bytes key, struct bytes directory);
+/* While this is set, it writes the names in all these texts. */
+extern void (*summary_name_writer)(struct buf *to, struct bytes key);
 
 /* Appends the JSON field `summary`, whose wording scripts may rely on. */
 void changeset_put_summary(struct buf *to, const struct changeset *set,

@@ -1,11 +1,13 @@
 #include "cmd/history/revert_commit.h"
 
+#include <inttypes.h>
 #include <stdlib.h>
 
 #include "cmd/common/progress.h"
 #include "cmd/ctl/binary_data.h"
 #include "cmd/ctl/commands/keys.h"
 #include "cmd/ctl/json_result.h"
+#include "cmd/ctl/own_author.h"
 #include "cmd/ctl/print.h"
 #include "cmd/ctl/rpc.h"
 #include "cmd/ctl/wait_progress.h"
@@ -274,6 +276,20 @@ static void add_step(struct steps *s, struct revert_entry *e, bool closes)
              state);
 }
 
+bool revert_fits_transaction(const struct revert_plan *plan)
+{
+    uint64_t count = 0, bytes = 0;
+    for (size_t i = 0; i < plan->count; i++) {
+        const struct revert_entry *e = &plan->entries[i];
+        count += e->action != REVERT_NOTHING;
+        if (e->action == REVERT_PUT) {
+            /* A comparison has no values, and stock etcd reports no sizes. */
+            bytes += e->value.size > 0 ? e->value.size : e->old.size;
+        }
+    }
+    return count <= REVERTS_MAX && (count <= 1 || bytes <= REVERT_BATCH_BYTES);
+}
+
 bool revert_at_once(struct revert_plan *plan, struct revert_result *ret)
 {
     struct steps s = {0};
@@ -537,6 +553,14 @@ static void commit_concurrently(struct run *r, size_t transactions)
     free(calls);
 }
 
+void revert_set_author(const struct revert_plan *plan)
+{
+    char program[64];
+    (void)snprintf(program, sizeof program,
+                   REVERT_PROGRAM "%" PRId64 "..%" PRId64, plan->to, plan->now);
+    session_set_author(own_author_as(program));
+}
+
 struct revert_result revert_in_batches(struct revert_plan *plan,
                                        const char *advice)
 {
@@ -548,6 +572,9 @@ struct revert_result revert_in_batches(struct revert_plan *plan,
     waiting_begin_amid_output("writing", "keys");
     while (r.done < r.steps.count) {
         progress_moved(NULL, r.done, r.steps.count);
+        if (plan->on_progress != NULL) {
+            plan->on_progress(r.done, r.steps.count);
+        }
         const size_t transactions = count_independent(&r) / r.count_max;
         if (transactions > 1 && channel_is_ready(session_connection())) {
             commit_concurrently(&r, transactions);

@@ -19,8 +19,13 @@ struct revert_result {
     int64_t revision;
 };
 
+/* Returns false if the plan may need several transactions. */
+bool revert_fits_transaction(const struct revert_plan *plan);
 /* Returns false if the changes do not fit into one transaction. */
 bool revert_at_once(struct revert_plan *plan, struct revert_result *ret);
+/* Marks the following writes as one revert, which `changes` lists as one row.
+ */
+void revert_set_author(const struct revert_plan *plan);
 /* `advice` is the sentence that ends the message if the revert stops halfway.
  */
 struct revert_result revert_in_batches(struct revert_plan *plan,

@@ -3,8 +3,7 @@
  *
  * A key is restored with its attribute record (lib/kv/attr_record.h), which
  * holds its mode and owner. Deleted parent directories get back their markers,
- * the keys that end in '/'. Stock etcd has no attribute records.
- * api/ui/restore.js follows the same rules. */
+ * the keys that end in '/'. Stock etcd has no attribute records. */
 #ifndef CMD_HISTORY_REVERT_PLAN_H
 #define CMD_HISTORY_REVERT_PLAN_H
 
@@ -67,12 +66,20 @@ struct revert_plan {
     const struct omap *only; /* if set, other keys count as not selected */
     int64_t to;
     size_t changes_max; /* planning stops once changes_count exceeds this */
+    /* If set, the plan only compares `to` with the revision `compared`, or with
+     * the present if that is 0, and cannot be carried out. This is called for
+     * each key that differs, even if a revert would spare it. */
+    void (*on_difference)(const struct revert_entry *e);
+    int64_t compared;
+    /* If set, a revert in batches reports how many keys it has written. */
+    void (*on_progress)(size_t done, size_t all);
 
     /* The store's current revision when the plan was made. */
     int64_t now;
     struct revert_entry *entries; /* sorted by key */
     size_t count, capacity;
-    /* New keys that have the name of a directory above a key of `only`. */
+    /* New keys that have the name of a directory above a key of `only`. Without
+     * `only`, the new keys that are spared (revert_rivals.h). */
     struct omap rivals;
     size_t changes_count; /* the number of selected keys that change */
     size_t spared_count;  /* the number of registrations that differ but stay */
@@ -84,7 +91,8 @@ struct revert_plan {
 };
 
 /* Fills in the plan. Ends the process if a restored key would be exposed to
- * users who could not enter its directory at revision plan->to. */
+ * users who could not enter its directory at revision plan->to, or would take
+ * the name of a live file or directory. */
 void revert_plan_make(struct revert_plan *plan);
 
 /* Adds the key to plan->rivals, if it has such a name. */

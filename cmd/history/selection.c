@@ -31,6 +31,16 @@ struct selection select_keys(const char *argument, struct bytes key,
     return s;
 }
 
+bool selection_has_key(const struct selection *s, struct bytes key)
+{
+    const struct bytes end = bytes_in(s->end);
+    const int order = bytes_compare(key, bytes_in(s->from));
+    const bool is_open = bytes_equal(end, bytes_in(keys_open_end()));
+    return end.size == 0
+               ? order == 0
+               : order >= 0 && (is_open || bytes_compare(key, end) < 0);
+}
+
 Etcdserverpb__RangeRequest selection_first_request(const struct selection *s,
                                                    int64_t revision)
 {

@@ -21,6 +21,8 @@ struct selection {
     enum selection_kind kind;
     struct bytes key;
     ProtobufCBinaryData from, end; /* the key and range_end for requests */
+    /* `from` and `end` cover only a part of the prefix `key`, as a role may. */
+    bool is_partial;
     /* For a file's path, the prefix that a directory there would have. */
     struct bytes directory;
     /* If the argument is a key and also a path with history, what that path
@@ -39,6 +41,8 @@ struct selection_options {
 
 struct selection select_keys(const char *argument, struct bytes key,
                              enum selection_kind kind);
+/* Whether the key lies between s->from and s->end. */
+bool selection_has_key(const struct selection *s, struct bytes key);
 /* Reads the first selected key. Returns NULL if the user may not read the keys,
  * or if the revision is not available: the command reports that later. */
 const Etcdserverpb__RangeResponse *

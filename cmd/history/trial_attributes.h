@@ -1,5 +1,5 @@
 /* Recognizes the attributes of a share's trial (lib/kv/trial.h), which the
- * history ignores. api/ui/trial.js follows the same rules. */
+ * history ignores. */
 #ifndef CMD_HISTORY_TRIAL_ATTRIBUTES_H
 #define CMD_HISTORY_TRIAL_ATTRIBUTES_H
 

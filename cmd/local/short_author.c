@@ -7,6 +7,13 @@
 
 #define NAMES_TIMEOUT_MS 1000
 
+static bool omits_machine_names;
+
+void short_author_omit_machine_names(void)
+{
+    omits_machine_names = true;
+}
+
 /* Returns "" for a machine that was removed, or that this one may not see. */
 static const char *machine_name(struct bytes id)
 {
@@ -15,6 +22,9 @@ static const char *machine_name(struct bytes id)
     static struct overview cluster;
     static char own_id[PKI_ID_SIZE];
     static const char *own_name;
+    if (omits_machine_names) {
+        return "";
+    }
     if (own_name == NULL) {
         machine_open(&own);
         machine_id(own.pki, own_id);

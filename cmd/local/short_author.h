@@ -16,4 +16,7 @@ void short_author_put(struct buf *to, struct bytes author);
  * machine may see its name, and otherwise as kv_author_machine(). */
 void short_author_put_machine(struct buf *to, struct bytes author);
 
+/* From now on, a machine appears as "machine ID", which needs no request. */
+void short_author_omit_machine_names(void);
+
 #endif

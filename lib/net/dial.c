@@ -18,6 +18,12 @@ struct dial_lookup {
     struct peer_address address;
 };
 
+/* See dial_use_only_socket(). */
+static struct {
+    bool is_set;
+    int fd; /* -1 once a dial has taken it */
+} only_socket;
+
 static void set_timeout(struct dial *d, int64_t ms)
 {
     if (ms > 0) {
@@ -97,6 +103,11 @@ static void socket_ready(void *arg, int fd)
 static void connect_next(struct dial *d)
 {
     close_socket(d);
+    if (only_socket.is_set) {
+        d->state = DIAL_CONNECTING;
+        loop_timer_at(d->timer, 0);
+        return;
+    }
     while (d->next < d->count) {
         const union peer_socket_address *to = &d->candidates[d->next++];
         peer_address_text(&to->any, d->tried);
@@ -123,6 +134,13 @@ static void connect_next(struct dial *d)
 static void timer_fired(void *arg)
 {
     struct dial *d = arg;
+    if (only_socket.is_set) {
+        const int fd = only_socket.fd;
+        only_socket.fd = -1;
+        d->error = fd < 0 ? ECONNREFUSED : 0;
+        finish(d, fd);
+        return;
+    }
     if (d->state != DIAL_FAILED) {
         d->error = 0;
         peer_why(&d->why, "timed out");
@@ -194,6 +212,12 @@ static bool look_up(struct dial *d, const struct peer_address *to)
 }
 
 /* --- public functions --- */
+
+void dial_use_only_socket(int fd)
+{
+    only_socket.is_set = true;
+    only_socket.fd = fd;
+}
 
 void dial_init(struct dial *d, struct loop *l)
 {

@@ -43,6 +43,10 @@ struct dial {
     int fd;
 };
 
+/* Makes the next dial of this process yield this connected, non-blocking
+ * socket, whatever its address. All later dials are refused. */
+void dial_use_only_socket(int fd);
+
 void dial_init(struct dial *d, struct loop *l);
 /* Releases the dial's resources. done() is not called after this. */
 void dial_fini(struct dial *d);

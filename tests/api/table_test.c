@@ -66,10 +66,10 @@ TEST(table, errors_are_etcds_to_the_letter)
     EXPECT_TEXT(API_NO_DOWNGRADE.text, "etcdserver: no inflight downgrade job");
 }
 
-/* etcd-surface 1.1: 49 rpcs, and two of health; and twelve of our own. */
+/* etcd-surface 1.1: 49 rpcs, and two of health; and thirteen of our own. */
 TEST(table, every_rpc_has_a_row_and_one_way_to_run)
 {
-    EXPECT_INT(api_rpcs_count, 63);
+    EXPECT_INT(api_rpcs_count, 64);
     for (size_t i = 0; i < api_rpcs_count; i++) {
         const struct api_rpc *r = &api_rpcs[i];
         EXPECT_INT(r->path[0], '/');

@@ -81,6 +81,7 @@ def rows() -> dict[str, tuple[str, Any]]:
         "keelfspb.Maintenance/Quota": ("root", b""),
         "keelfspb.Maintenance/Overview": ("root", b""),
         "keelfspb.Page/View": ("user", b""),
+        "keelfspb.Page/History": ("user", b""),
         "keelfspb.Page/SignOut": ("user", None),  # only for callers that are refused, since it revokes the token
         "keelfspb.Maintenance/Erase": ("root", b""),
         upkeep + "Alarm": ("user", pb.AlarmRequest()),

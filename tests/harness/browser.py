@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import shutil
@@ -9,6 +10,7 @@ import signal
 import subprocess
 import urllib.error
 import urllib.request
+from collections.abc import Iterator
 from typing import Any
 
 from harness import rig, tap
@@ -99,6 +101,20 @@ class Browser:
 
     def open(self, url: str) -> None:
         self._ask("POST", "/url", {"url": url})
+
+    def back(self) -> None:
+        self._ask("POST", "/back", {})
+
+    @contextlib.contextmanager
+    def other_tab(self) -> Iterator[None]:
+        """Works in a new tab, and then closes it."""
+        first = self._ask("GET", "/window")
+        self._ask("POST", "/window", {"handle": self._ask("POST", "/window/new", {"type": "tab"})["handle"]})
+        try:
+            yield
+        finally:
+            self._ask("DELETE", "/window")
+            self._ask("POST", "/window", {"handle": first})
 
     def size(self, width: int, height: int) -> None:
         """Sets the size of the viewport, since a window cannot be as narrow as a phone."""

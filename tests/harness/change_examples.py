@@ -1,4 +1,4 @@
-"""Everyday commands, and the changes that `keelfs changes` and the web page must both show for them."""
+"""Everyday commands, and the changes that `keelfs changes` must show for them."""
 
 from __future__ import annotations
 

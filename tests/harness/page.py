@@ -5,11 +5,13 @@ import contextlib
 import http.client
 import json
 import re
+from collections.abc import Iterator
 from typing import Any
 
-from harness import rig
-from harness.browser import Browser
+from harness import cluster, rig
+from harness.browser import ENTER, Browser
 from harness.member import Member
+from harness.ports import free_ports
 from harness.tap import expect
 
 SLOW_BROWSER = "each browser test takes seconds of CPU"
@@ -119,3 +121,37 @@ def mounted() -> contextlib.closing[PageHost]:
 def click_undo(b: Browser, number: int | str) -> None:
     b.point("Undo change %s" % number)
     b.click_in_place()
+
+
+@contextlib.contextmanager
+def three_members(*flags: str) -> Iterator[list[PageHost]]:
+    ports = free_ports(6)
+    urls = ["http://127.0.0.1:%d" % port for port in ports]
+    initial = ",".join("n%d=%s" % (n + 1, urls[n]) for n in range(3))
+    with contextlib.ExitStack() as stack:
+        members = [stack.enter_context(contextlib.closing(PageHost(
+            rig.directory(), "--name=n%d" % (n + 1), "--listen-peer-urls=" + urls[n], "--initial-advertise-peer-urls=" + urls[n],
+            "--listen-client-urls=" + urls[n + 3], "--initial-cluster=" + initial, *flags, start=False))) for n in range(3)]
+        cluster.start_together(members)
+        yield members
+
+
+def add_users(s: PageHost, prefix: str = "/") -> None:
+    for name in ("root", "app"):
+        s.ask("auth/role/add", name=name)
+        s.ask("auth/user/add", name=name, password="pw")
+        s.ask("auth/user/grant", user=name, role=name)
+    s.ask("auth/role/grant", name="app",
+          perm={"permType": "READWRITE", "key": coded(prefix), "range_end": coded(prefix[:-1] + "0")})
+    s.ask("auth/enable")
+
+
+def log_in(s: PageHost, name: str) -> str:
+    return str(s.ask("auth/authenticate", name=name, password="pw")["token"])
+
+
+def sign_in(b: Browser, password: str = "pw", name: str = "app") -> None:
+    b.sees("requires a user name", limit=20)
+    b.type("User name", name)
+    b.type("Password", password)
+    b.press(ENTER)

@@ -8,10 +8,11 @@
 #ifndef CMD_CTL_UI_RELAY_H
 #define CMD_CTL_UI_RELAY_H
 
+#include "cmd/flags/args.h"
 #include "lib/net/grpc/grpc.h"
 
 /* Starts to connect to the session's endpoints. */
-void relay_begin(void);
+void relay_begin(const struct args *a);
 /* Reconnects and logs in again, if needed, and sends the waiting requests. It
  * may run the event loop, so it must not be called from a callback. */
 void relay_advance(void);

@@ -145,3 +145,10 @@ void grpc_admit(const struct grpc_port *port, int fd)
     }
     add(grpc_socket_new(port, fd), key);
 }
+
+void grpc_admit_as(const struct grpc_port *port, int fd, const char *address)
+{
+    struct grpc_socket *c = grpc_socket_new(port, fd);
+    grpc_session_set_address(c->session, address);
+    add(c, hash_bytes(bytes_of(address), 0) | 1);
+}

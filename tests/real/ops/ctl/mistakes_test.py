@@ -41,7 +41,7 @@ ARGUMENTS = {
 STANDALONE = {"server", "snapshot status", "snapshot restore", "version", "completion", "options", "help"}
 # Only systemd units and containers run these.
 INTERNAL = {"start", "agent run", "guard", "leader", "csi", "keep", "cluster create", "cluster restore", "machine replace",
-            "sharing", "reporter", "lock-keeper"}
+            "sharing", "reporter", "lock-keeper", "page-task"}
 # These act on the host's own systemd, so share_trial_test.py and enable_test.py make their mistakes on a machine that boots.
 ON_THE_HOST = {"share", "enable", "disable", "uninstall"}
 # These need root, but no running cluster.

@@ -341,5 +341,25 @@ def a_revert_spares_reports_and_warns_of_a_release(base):
         expect_equal(shell("cat " + files, root + "/deploy"), "old\nold\n", "files that cannot be reports")
 
 
+@test(limit=60)
+def a_revert_turns_no_live_file_into_a_directory_or_the_reverse(base):
+    with served(base) as (server, roots):
+        shell("mkdir -p d/e; echo old | tee d/e/x d/f d/g", roots[0])
+        good = calls.revision(roots[0])
+        old = shell(LIST, roots[0])
+        shell("cd d; rm -r e f g; echo live >e; mkdir f", roots[0])
+        lease = run(server, "lease", "grant", "600").stdout.split()[1]
+        run(server, "put", "--lease", lease, "/d/g/registration", "")
+        live = shell(LIST, roots[0])
+        for words, why in ((["/d/e/x"], "/d/e is now a file"), (["--prefix", "/d/e/"], "/d/e is now a file"),
+                           (["/d/f"], "/d/f is now a directory"), (["--prefix", "/d/"], "/d/g is now a directory")):
+            done = remote.run("--endpoints", server.endpoint, "revert", "--to", str(good), *words)
+            expect(done.returncode == 1 and why in done.stderr, "%s: %s" % (words, done.stdout + done.stderr))
+            expect_equal(shell(LIST, roots[0]), live, words)
+        run(server, "lease", "revoke", lease)
+        run(server, "revert", "--prefix", "/d/", "--to", good)  # this deletes what is in the way
+        expect_equal(shell(LIST, roots[0]), old, "the whole directory")
+
+
 if __name__ == "__main__":
     tap.main(__doc__, lambda _: rig.NoNode())

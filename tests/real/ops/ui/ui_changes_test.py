@@ -11,30 +11,12 @@ import time
 from harness import change_examples, remote, rig, tap, trial_examples
 from harness.browser import Browser
 from harness.change_examples import shell
-from harness.page import SLOW_BROWSER, Rig, PageHost, click_undo, coded, key_page, mounted, put_many, rows
+from harness.page import SLOW_BROWSER, Rig, PageHost, click_undo, coded, compare_folder, key_page, mounted, put_many, rows
 from harness.tap import expect, expect_equal, test
 
 
-def advised_range(server: PageHost, key: str) -> str:
-    return change_examples.printed_command(remote.run("--endpoints", server.url, "changes", key).stderr, "may continue")[-1]
-
-
-@test(limit=300)
-def the_page_shows_and_undoes_the_changes_of_the_command(b: Browser, s: PageHost) -> None:
-    with mounted() as own:
-        os.mkdir(own.mounts[0] + "/d")
-        b.open(own.url + "/ui/#/folder//d/")
-        for found in change_examples.each(own.url, own.mounts[0] + "/d"):
-            wanted = [text for one in found for text in (str(one["number"]), one["description"], "by " + one["short_author"])]
-            tap.wait_until(lambda: rows(b, ".change :is(.number, .summary, .author)")[:len(wanted)] == wanted, 10, str(wanted))
-            for one in found:
-                click_undo(b, one["number"])
-                b.click("Undo")
-                b.sees("Undid change %d " % one["number"])
-
-
 @test(limit=180)
-def the_page_marks_parts_and_undos_like_the_command(b: Browser, s: PageHost) -> None:
+def a_part_is_marked_undone_and_redone(b: Browser, s: PageHost) -> None:
     with mounted() as own:
         folder = own.mounts[0] + "/d"
         os.mkdir(folder)
@@ -42,54 +24,38 @@ def the_page_marks_parts_and_undos_like_the_command(b: Browser, s: PageHost) -> 
         last = change_examples.changes(own.url, "/d")[0]
         number = last["number"]
         b.open(own.url + "/ui/#/folder//d/")
-        b.sees("(may continue %d)" % last["may_continue"], "keelfs undo --all-parts /d/ " + advised_range(own, "/d"))
+        b.sees("%s (may continue %d)" % (last["description"], last["may_continue"]), "by " + last["short_author"])
         click_undo(b, number)
-        b.sees("may be only a part")
-        expect("deleted /d/sites/1" in rows(b, "dialog .parts li")[-1], "the first part")
-        expect_equal(rows(b, "dialog .author"), ["by " + last["short_author"]])
+        b.sees("may be only a part", "keelfs undo --all-parts /d/ ")
         b.click("Undo")
         b.sees("undid %d: created sites/" % number, "(undone by %d)" % (number + 1))
-        expect_equal(change_examples.changes(own.url, "/d")[1]["undone_by"], number + 1)
         click_undo(b, number + 1)
         b.sees("so this redoes %d" % number)
-        b.click("Cancel")
-        again = int(change_examples.shell("rm -r sites; cat ../.keelfs/revision", folder))
-        click_undo(b, again)
-        b.click("Cancel")
-        expect("(may continue %d)" % number not in rows(b, "body")[0], "a change continues one that was undone")
-        for key, refused in change_examples.each_obstacle(own.url, own.mounts[0]):
-            b.js("location.hash = '#/folder/%s'" % key)
-            click_undo(b, refused)
-            b.sees("has changed since")
-        shell("mkdir slow; cd slow; touch {1..4}; rm 1 2; sleep 1.1; rm 3 4", own.mounts[0])
+        b.click("Redo")
+        b.sees("Undid change %d " % (number + 1))
+        last = shell("mkdir slow; cd slow; touch {1..4}; rm 1 2; sleep 1.1; rm 3 4; cat ../.keelfs/revision", own.mounts[0])
         b.js("location.hash = '#/folder//slow/'")
-        b.sees("which may be another command", "--all-parts /slow/")
+        b.point("Undo all parts of change " + last.strip())
+        b.click_in_place()
+        b.sees("which may be another command")
+        b.click("Cancel")
 
 
-@test(limit=180)
-def the_page_ignores_and_keeps_the_trial_of_a_share(b: Browser, s: PageHost) -> None:
+@test(limit=120, soak=SLOW_BROWSER)
+def the_trial_of_a_share_is_no_difference_and_stops_no_restore(b: Browser, s: PageHost) -> None:
     with mounted() as own:
-        root = own.mounts[0]
-        b.open(own.url + "/ui/")
-        for key, number, description in trial_examples.each_directory(own.url, root):
-            b.js("location.hash = '#/folder/%s'" % key)
-            tap.wait_until(lambda: rows(b, ".change :is(.number, .summary)")[:2] == [str(number), description], 10, description)
-            click_undo(b, number)
-            b.sees("Undo change %d?" % number)
-            trial_examples.trial(root + key)
-            b.click("Undo")
-            b.sees("Undid change %d " % number)
-        trial_examples.make_directory(own.url, root, "compared", "put")
-        revisions = [own.put("/other", "1")]
-        trial_examples.trial(root + "/compared/d")
-        revisions.append(own.put("/other", "2"))
-        trial_examples.trial(root + "/compared/d")
-        b.js("location.hash = '#/folder//compared/'")
-        b.sees("created d/f", "Owner")
-        for revision in revisions:
-            b.type("From revision", str(revision))
-            b.click("Compare")
-            b.sees("No differences.")
+        directory = own.mounts[0] + "/compared/d"
+        trial_examples.make_directory(own.url, own.mounts[0], "compared", "put")
+        before = own.put("/other", "1")
+        trial_examples.trial(directory)
+        compare_folder(b, own, "/compared/", before)
+        b.sees("No differences.")
+        os.chmod(directory, 0o700)
+        b.click("Compare")
+        b.click("Restore 1 key")
+        trial_examples.trial(directory)
+        b.click("Restore")
+        b.sees("Restored 1 key")
 
 
 @test(limit=120)
@@ -101,7 +67,7 @@ def the_page_undoes_a_publication_and_warns_of_an_unpublished_edit(b: Browser, s
         remote.run("--endpoints", own.url, "compaction", str(own.put("/other", "1")), check=True)
         time.sleep(2.1)  # the page refuses a change that may have begun before the compaction
         b.open(own.url + "/ui/#/folder//d/sub/")
-        for records, warning in ((trial_examples.FAILED, "on n2 has failed"), (trial_examples.TRYING, "on n3 is being tried"),
+        for records, warning in ((trial_examples.FAILED, "has failed on n2"), (trial_examples.TRYING, "is being tried on n3"),
                                  (trial_examples.SETTLED, None)):
             shell(change_examples.PUBLISH + "vim sub/conf=2 sub/gone= sub/new=2", folder)
             trial_examples.report(folder, records)
@@ -110,24 +76,11 @@ def the_page_undoes_a_publication_and_warns_of_an_unpublished_edit(b: Browser, s
             tap.wait_until(lambda: rows(b, ".change :is(.number, .summary)")[:2] == wanted, 10, str(wanted))
             click_undo(b, number)
             b.sees("Undo change %d?" % number)
-            warnings = [text for text in rows(b, "dialog .wrong") if text]
+            warnings = [text for text in rows(b, "dialog .message") if text.startswith("Warning")]
             expect_equal([warning in text for text in warnings] if warning else warnings, [True] if warning else [], warnings)
             b.click("Undo")
             b.sees("Undid change %d " % number)
             expect_equal((shell(change_examples.LISTING, folder), trial_examples.attributes(folder + "/sub/conf")), before)
-
-
-@test(limit=180)
-def the_page_gives_other_contents_the_current_time(b: Browser, s: PageHost) -> None:
-    rig.need_program("vim")
-    with mounted() as own:
-        b.open(own.url + "/ui/")
-        for key, _, numbers in trial_examples.each_time(own.url, own.mounts[0]):
-            b.js("location.hash = '#/folder/%s'" % key)
-            for number in numbers:
-                click_undo(b, number)
-                b.click("Undo")
-                b.sees("Undid change %d " % number)
 
 
 @test(limit=120)
@@ -193,34 +146,10 @@ def a_quiet_folder_has_its_changes_and_a_long_change_is_one_row(b: Browser, s: P
 
 
 @test(limit=180, soak=SLOW_BROWSER)
-def the_newest_changes_are_shown_while_older_ones_load(b: Browser, s: PageHost) -> None:
-    with contextlib.closing(PageHost(rig.directory())) as own:
-        put_many(own, ["/deploy/web/machines/%d" % n for n in range(1500)])
-        own.put("/newest", "")
-        b.open(own.url + "/ui/")
-        b.js("""const real = fetch;
-            window.fetch = (url, more) => (more?.body?.includes('"last":5000') ? new Promise(() => {}) : real(url, more))""")
-        b.click("Changes")
-        b.sees("created /newest")
-
-
-@test(limit=180, soak=SLOW_BROWSER)
-def undone_parts_get_no_advice(b: Browser, s: PageHost) -> None:
-    with mounted() as own:
-        change_examples.split_removal(own.mounts[0], "mktemp -p .")
-        number = advised_range(own, "/")
-        b.open(own.url + "/ui/#/changes")
-        b.sees("--all-parts / " + number)
-        remote.run("--endpoints", own.url, "undo", "--all-parts", "/", number, "--yes", check=True)
-        b.sees("(undone by")
-        expect("--all-parts / " + number not in b.text(), b.text())
-
-
-@test(limit=180, soak=SLOW_BROWSER)
 def older_changes_are_read_on_request(b: Browser, s: PageHost) -> None:
     with contextlib.closing(PageHost(rig.directory())) as own:
         own.put("/oldest", "")
-        put_many(own, ["/d/%04d" % n for n in range(1500)])
+        put_many(own, ["/deploy/web/machines/%d" % n for n in range(17000)])
         b.open(own.url + "/ui/#/changes")
         b.click("Search older revisions")
         b.sees("created /oldest", "since revision 1.")
@@ -239,20 +168,23 @@ def the_pages_undo_destroys_nothing_else(b: Browser, s: PageHost) -> None:
         b.open(own.url + "/ui/#/folder//d/")
         b.click("Diff of change %d" % edit)
         b.sees("-good", "+bad")
-        for number, why in ((edit, "/d/f has changed since"), (moved, "into or out of this folder"), (made, "/d/new/ stays")):
+        for number, why in ((edit, "/d/f has changed since"), (made, "/d/new/ stays")):
             click_undo(b, number)
             b.sees(why)
+        click_undo(b, moved)
+        b.sees("delete /d/g")
+        b.click("Cancel")
         click_undo(b, last)
         b.sees("delete /d/new/theirs")
         run("echo 2 >d/new/theirs")
         b.click("Undo")
-        b.sees("Another client changed these keys", "-good")
+        b.sees("/d/new/theirs has changed since", "-good")
         expect_equal(run("true"), last + 1, "the revision after the refusals")
         removed = run("rm -r d/*")
         own.ask("kv/compaction", revision=removed)
         b.js("location.reload()")
         click_undo(b, removed)
-        b.sees("may have been compacted")
+        b.sees("compacted", "backup")
 
 
 @test(limit=120)
@@ -306,7 +238,7 @@ def a_revision_with_over_a_thousand_keys_is_one_row(b: Browser, s: PageHost) -> 
         b.js("location.hash = '#/folder//d/'")
         b.sees("Live", "and 1097 more")
         b.click("Compare")
-        b.sees("keys that differ", "Restore 1,100 keys")
+        b.sees("1,100 keys that differ", "Restore 1,100 keys")
 
 
 @test(limit=120)

@@ -10,13 +10,15 @@ import pwd
 import re
 import select
 import socket
+import ssl
 import subprocess
 import threading
 
-from harness import remote, rig, tap
+from harness import remote, rig, stock_etcd, tap
 from harness.browser import Browser
-from harness.joined import machines
+from harness.joined import context, machines
 from harness.member import standalone
+from harness.page import SLOW_BROWSER, click_undo, sign_in
 from harness.ports import free_ports
 from harness.tap import expect, expect_equal, test
 from harness.ui_command import KEY, Command
@@ -24,10 +26,10 @@ from harness.ui_command import KEY, Command
 NOBODY = 65534
 
 
-def forward(listener, port):
+def forward(listener, port, wrap=lambda far: far):
     """Relays connections to a port, as `ssh -L` does."""
     def copy(near):
-        with near, contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port)) as far:
+        with near, contextlib.suppress(OSError), wrap(socket.create_connection(("127.0.0.1", port))) as far:
             while data := (ready := select.select([near, far], [], [])[0][0]).recv(65536):
                 (far if ready is near else near).sendall(data)
 
@@ -132,6 +134,55 @@ def a_folder_goes_back_to_a_local_time_and_names_who_changed_it(base):
     expect_equal({name: n1.read("cluster/app/" + name) for name in os.listdir(n1.mount + "/app")},
                  {"conf": "good\n", "key": "kept\n"}, "the files")
     expect_equal(os.stat(n1.mount + "/app/key").st_mode & 0o777, 0o600, "the mode of the deleted file")
+
+
+@test(limit=180, soak=SLOW_BROWSER)
+def a_client_certificate_gives_the_page_none_of_its_rights(base):
+    """The tunnel presents a certificate that has the role root, as a browser would."""
+    n1, = machines("n1")
+    n1.init("--tokens", "0")
+    for words in ("user add app:pw", "role add app", "role grant-permission app readwrite --prefix /app/",
+                  "user grant-role app app", "put /secret 1", "put /app/conf good", "put /app/conf bad"):
+        n1.run(*words.split())
+    number, tls = n1.run("changes", "-n", "1").split()[0], context(n1, n1)
+    tls.maximum_version = ssl.TLSVersion.TLSv1_2  # the session tickets of 1.3 would make recv() wait
+    with contextlib.closing(Browser(base)) as b, socket.create_server(("127.0.0.1", 0)) as tunnel:
+        threading.Thread(target=forward, args=(tunnel, n1.port, lambda far: tls.wrap_socket(far, server_hostname="127.0.0.1")),
+                         daemon=True).start()
+        b.open("http://127.0.0.1:%d/ui/#/changes" % tunnel.getsockname()[1])
+        sign_in(b)
+        click_undo(b, number)
+        b.click("Undo")
+        b.sees("by app, undo")
+        expect_equal((n1.read("cluster/app/conf"), "/secret" in b.text()), ("good", False))
+        refusal = b.js("""return import('./tasks.js').then(tasks => tasks.readingTask({}, { from: '/secret' }))
+            .then(() => 'a list', error => error.message)""")
+        expect("Permission denied" in refusal, refusal)
+
+
+@test(limit=180, soak=SLOW_BROWSER)
+def a_link_with_a_password_undoes_and_restores_in_stock_etcd(base):
+    folder = next(stock_etcd.versions(), None)
+    if folder is None:
+        raise tap.Skip("etcd is not installed")
+    with stock_etcd.Etcd(folder[0], base + "/etcd") as etcd:
+        where = ["--endpoints", etcd.ready().url]
+        for words in ("put /conf first", "put /conf good", "put /conf bad", "user add root:pw", "role add root",
+                      "user grant-role root root", "auth enable"):
+            remote.run(*where, *words.split(), check=True)
+        where.append("--user=root:pw")
+        with contextlib.closing(Command(*where)) as ui, contextlib.closing(Browser(base)) as b:
+            b.open(ui.link)
+            b.sees("Sign out", limit=30)
+            b.click("Changes")
+            click_undo(b, 4)
+            b.click("Undo")
+            b.sees("Undid change 4 ")
+            b.js("location.hash = '#/keys//conf'")
+            b.sees("good", "Revision 5 (current)")
+            b.click("Restore Revision 2")
+            b.sees("Restored revision 2 as revision 6.")
+        expect_equal(remote.run(*where, "get", "/conf", "--print-value-only").stdout, "first\n")
 
 
 @test(limit=60)

@@ -17,10 +17,11 @@ import time
 from collections.abc import Iterator
 
 from harness import cluster, deployed, h2, remote, rig, tap, trial_examples
-from harness.browser import ENTER, Browser
+from harness.browser import Browser
 from harness.change_examples import shell
 from harness.joined import machines
-from harness.page import SLOW_BROWSER, PageHost, Rig, coded, key_page, mounted, put_many, rows
+from harness.page import (SLOW_BROWSER, PageHost, Rig, add_users, coded, key_page, log_in, mounted, put_many, rows, sign_in,
+                          three_members)
 from harness.ports import free_ports
 from harness.shares import Share
 from harness.tap import expect, expect_equal, test
@@ -28,19 +29,6 @@ from harness.ui_command import Command
 
 HIDE = """Object.defineProperty(document, 'hidden', { value: arguments[0], configurable: true });
     document.dispatchEvent(new Event('visibilitychange', { bubbles: true }))"""
-
-
-@contextlib.contextmanager
-def three_members(*flags: str) -> Iterator[list[PageHost]]:
-    ports = free_ports(6)
-    urls = ["http://127.0.0.1:%d" % port for port in ports]
-    initial = ",".join("n%d=%s" % (n + 1, urls[n]) for n in range(3))
-    with contextlib.ExitStack() as stack:
-        members = [stack.enter_context(contextlib.closing(PageHost(
-            rig.directory(), "--name=n%d" % (n + 1), "--listen-peer-urls=" + urls[n], "--initial-advertise-peer-urls=" + urls[n],
-            "--listen-client-urls=" + urls[n + 3], "--initial-cluster=" + initial, *flags, start=False))) for n in range(3)]
-        start_all(members)
-        yield members
 
 
 def start_all(members: list[PageHost]) -> None:
@@ -65,29 +53,8 @@ def proxy(port: int) -> Iterator[str]:
         yield "http://127.0.0.1:%d/keelfs/ui/" % listener.getsockname()[1]
 
 
-def add_users(s: PageHost, prefix: str = "/") -> None:
-    for name in ("root", "app"):
-        s.ask("auth/role/add", name=name)
-        s.ask("auth/user/add", name=name, password="pw")
-        s.ask("auth/user/grant", user=name, role=name)
-    s.ask("auth/role/grant", name="app",
-          perm={"permType": "READWRITE", "key": coded(prefix), "range_end": coded(prefix[:-1] + "0")})
-    s.ask("auth/enable")
-
-
-def log_in(s: PageHost, name: str) -> str:
-    return str(s.ask("auth/authenticate", name=name, password="pw")["token"])
-
-
 def as_root(s: PageHost, *words: str) -> None:
     remote.run("--endpoints", s.url, "--user=root:pw", *words, check=True)
-
-
-def sign_in(b: Browser, password: str = "pw") -> None:
-    b.sees("requires a user name", limit=20)
-    b.type("User name", "app")
-    b.type("Password", password)
-    b.press(ENTER)
 
 
 def read_status(s: PageHost, token: str) -> int:

@@ -633,7 +633,7 @@ def going_back_restores_modes_and_directories(b: Browser, s: PageHost) -> None:
     s.ask("kv/deleterange", key=coded("/modes/"), range_end=coded("/modes0"))
     make("/modes/", open_to_all)
     go_back()
-    b.sees("its directory /modes/ is open to more users now")
+    b.sees("more users can access the directory /modes/ now")
     expect_equal(s.get("/modes/f"), None, "a private file in an open directory")
     s.ask("kv/deleterange", key=coded("/modes/"))
     go_back()
@@ -694,7 +694,7 @@ def a_folder_is_restored_in_one_revision(b: Browser, s: PageHost) -> None:
     b.click("Restore 5 keys")
     last, changed = s.put("/undo/conf", "not seen"), state()
     b.click("Restore")
-    b.sees("Another client changed these keys")
+    b.sees("Another client changed /undo/conf in revision %d" % last)
     expect_equal(state(), changed, "the keys after a conflict")
     b.click("Cancel")
     b.click("Compare")
@@ -714,7 +714,7 @@ def a_restore_does_not_expose_a_file_written_after_the_comparison(b: Browser, s:
         b.click("Restore %d keys" % keys)
         put_file(s, directory + "key", "secret", 0o644)
         b.click("Restore")
-        b.sees("Another client changed these keys")
+        b.sees("Another client changed %skey" % directory)
 
 
 @test(limit=180, soak=SLOW_BROWSER)
@@ -750,7 +750,7 @@ def a_folder_is_not_restored_if_it_is_exposed(b: Browser, s: PageHost) -> None:
     compare_folder(b, s, "/opened/sub/", before)
     b.click("Restore 1 key")
     b.click("Restore")
-    b.sees("its directory /opened/ is open to more users now")
+    b.sees("more users can access the directory /opened/ now")
     expect_equal(s.get("/opened/sub/key"), "public", "the value")
     compare_folder(b, s, "/opened/", before)  # this closes the directory too
     b.click("Restore 2 keys")

@@ -40,7 +40,7 @@ def compare(b: Browser, s: PageHost, key: str, old: str, new: str) -> None:
     s.put(key, new)
     key_page(b, s, key)
     b.click("Compare Revision %d with the newest" % revision)
-    tap.wait_until(lambda: rows(b, ".compare + div > *"), 30, "the comparison")
+    tap.wait_until(lambda: rows(b, ".compare + div :is(.diff, .wrong, .empty)"), 30, "the comparison")
 
 
 @test(limit=120)
@@ -174,11 +174,11 @@ def a_large_removal_is_undone_and_restored(b: Browser, s: PageHost) -> None:
         b.sees("deleted tree/", limit=60)
         click_undo(b, change_examples.changes(own.url, "/d")[0]["number"])
         b.sees("restores 1,005 keys", limit=60)
-        b.js("window.shown = new Set(); const form = document.querySelector('dialog .state');"
+        b.js("window.shown = new Set(); const form = document.querySelector('dialog [role=status]');"
              "new MutationObserver(() => shown.add(form.textContent)).observe(form, { childList: true })")
         b.click("Undo")
         b.sees("Undid change", limit=120)
-        expect(b.js("return shown.size") > 10, "the progress")
+        expect("Undoing…" in b.js("return [...shown]"), "the progress")
         expect_equal(shell(listing, root + "/d"), before, "after the undo")
 
         shell("cd d/tree; rm -r a large; chmod 755 b; echo x >b/1; mkdir -m 700 new; touch new/{1..70}", root)
@@ -208,19 +208,19 @@ def a_removed_folder_returns_with_its_header(b: Browser, s: PageHost) -> None:
 
 
 @test(limit=240, soak=SLOW_BROWSER)
-def a_batch_stops_at_another_clients_change(b: Browser, s: PageHost) -> None:
+def a_restore_in_batches_does_not_begin_after_another_clients_change(b: Browser, s: PageHost) -> None:
     before = s.put("/batch/kept", "")
     put_many(s, ["/batch/%03d" % n for n in range(100)])
     compare_folder(b, s, "/batch/", before)
     b.click("Restore 100 keys")
     s.put("/batch/099", "theirs")
     b.click("Restore")
-    b.sees("Only 64 of 100 keys were restored", "keelfs revert --prefix --non-atomic --to %d /batch/" % before)
-    expect_equal(s.get("/batch/099"), "theirs")
+    b.sees("Another client changed /batch/099", "changed nothing")
+    expect_equal((s.get("/batch/000"), s.get("/batch/099")), ("", "theirs"))
 
 
 @test(limit=240, soak=SLOW_BROWSER)
-def a_large_file_is_replaced_and_restored_or_gets_its_command(b: Browser, s: PageHost) -> None:
+def a_large_file_is_replaced_and_restored(b: Browser, s: PageHost) -> None:
     with mounted() as own:
         root = own.mounts[0]
         upload = os.path.dirname(root) + "/upload"
@@ -235,13 +235,10 @@ def a_large_file_is_replaced_and_restored_or_gets_its_command(b: Browser, s: Pag
         b.click("Restore Revision %d" % revision)
         b.sees("Restored revision", limit=30)
         shell("cmp f ../old; head -c 9000000 /dev/urandom | tee ../old >huge", root)
+        revision = int(shell("cat .keelfs/revision; rm huge", root))
         key_page(b, own, "/huge")
-        b.click("Delete")
-        b.sees("The page cannot restore more than")
-        command = rows(b, "dialog .command")[0].split()[1:]
-        b.js("document.querySelector('dialog button.main').click()")
-        b.sees("This key does not exist")
-        remote.run("--endpoints", own.url, *command, check=True)
+        b.click("Restore Revision %d" % revision)
+        b.sees("Restored revision", limit=30)
         shell("cmp huge ../old", root)
 
 
