@@ -132,8 +132,9 @@ static int expect_version(const struct edit *e, const struct step *s,
         r.entry.uid = s->from.uid;
         r.entry.gid = s->from.gid;
     }
+    r.entry.acl_mask = s->from.acl_mask;
     const bool has_changed = error == 0
-                                 ? !entry_equal(&r.entry, &s->from)
+                                 ? !entry_equal(&r.entry, &s->from) || r.closure != p->closure
                                  : side_is_missing(error) || error == ESTALE;
     return has_changed ? EAGAIN : error;
 }
@@ -201,7 +202,7 @@ static int put_new(struct edit *e, const struct step *s, bool had_key)
 {
     const struct store_key now = key_of(e, s->key, s->to.kind);
     if (changes_access(s) && had_key) {
-        script_put_access(&e->script, now, &s->to);
+        script_put_access(&e->script, &e->source->side, now, s);
         return 0;
     }
     if (s->from.kind == ENTRY_NONE) {

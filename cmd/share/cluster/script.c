@@ -51,33 +51,20 @@ void script_compare_below(struct script *t, struct store_key k,
     buf_printf(&t->compares, ") < \"%" PRId64 "\"\n", revision + 1);
 }
 
-/* The last fingerprint is that of the file itself, so that a later edit of the
- * file voids the list. */
-static void put_earlier(struct buf *to, const char *key, const struct entry *e,
-                        const struct versions *earlier)
+static void add_xattr(void *list, const char *name, struct bytes value)
 {
-    scoped_buf value = {0};
-    if (earlier->count < 2 ||
-        earlier->all[earlier->count - 1] != entry_fingerprint(key, e)) {
-        return;
-    }
-    for (size_t i = 0; i < earlier->count; i++) {
-        write_u64(&value, earlier->all[i]);
-    }
-    buf_puts(to, "," KV_TRIAL_EARLIER "=");
+    buf_printf(list, ",%s=", name);
     for (size_t i = 0; i < value.size; i++) {
-        buf_printf(to, "%02x", value.data[i]);
+        buf_printf(list, "%02x", value.data[i]);
     }
 }
 
-static void put_xattrs(struct buf *to, const struct step *step)
+static void put_xattrs(struct buf *to, const struct side *s,
+                       const struct step *step)
 {
     scoped_buf list = {0}; /* with a comma before each */
-    if (step->to.kind == ENTRY_FILE && step->earlier != NULL) {
-        put_earlier(&list, step->key, &step->to, step->earlier);
-    }
-    if (step->to.kind != ENTRY_LINK && step->acl_rights != 0) {
-        buf_printf(&list, "," SIDE_ACL_RIGHTS "=%02x", step->acl_rights);
+    if (!s->is_plain) {
+        side_list_xattrs(step, add_xattr, &list);
     }
     if (list.size > 0) {
         buf_printf(to, "--xattr=%s ", buf_text(&list) + 1);
@@ -99,9 +86,7 @@ int script_put(struct script *t, const struct side *s, struct store_key k,
         buf_printf(to, "put --mode=%o --uid=%u --gid=%u ", access.mode,
                    access.uid, access.gid);
     }
-    if (!s->is_plain) {
-        put_xattrs(to, step);
-    }
+    put_xattrs(to, s, step);
     put_key(to, k);
     buf_puts(to, " ");
     words_quote(to, buf_bytes(&contents));
@@ -109,12 +94,14 @@ int script_put(struct script *t, const struct side *s, struct store_key k,
     return error;
 }
 
-void script_put_access(struct script *t, struct store_key k,
-                       const struct entry *e)
+void script_put_access(struct script *t, const struct side *s, struct store_key k,
+                       const struct step *step)
 {
+    const struct entry *e = &step->to;
     buf_printf(&t->operations,
                "put --ignore-value --ignore-lease --mode=%o --uid=%u --gid=%u ",
                e->mode, e->uid, e->gid);
+    put_xattrs(&t->operations, s, step);
     put_key(&t->operations, k);
     buf_puts(&t->operations, "\n");
 }
@@ -237,6 +224,9 @@ bool script_next_stat(const char **at, struct script_stat *ret)
         is_valid = take_quoted(at, &name) && take_quoted(at, &value);
         if (bytes_equal(buf_bytes(&name), bytes_of(KV_TRIAL_EARLIER))) {
             buf_append(&ret->earlier, buf_bytes(&value));
+        } else if (bytes_equal(buf_bytes(&name), bytes_of(SIDE_ACL_CLOSURE)) &&
+                   value.size == sizeof ret->closure) {
+            ret->closure = get_u64(value.data);
         }
     }
     return is_valid;

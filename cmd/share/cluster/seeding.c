@@ -90,7 +90,8 @@ static int copy_path(const struct side *s, const struct share_path *p,
                      struct place at)
 {
     const struct file_access access = side_source_access(s, p->key, &p->local);
-    return side_create(s, at, &p->local, &access, NULL, NULL);
+    const struct step step = {.key = p->key, .to = p->local};
+    return side_create(s, at, &p->local, &access, &step, NULL);
 }
 
 /* Copies as many of the paths as the text holds, and sets *count to that. */
@@ -110,8 +111,7 @@ static int copy_batch(const struct source *s, const char *top,
             break;
         }
         script_compare(&t, key, '=', 0);
-        const struct step step = {
-            .key = p->key, .to = p->local, .acl_rights = p->acl_rights};
+        const struct step step = {.key = p->key, .to = p->local};
         error = script_put(&t, &s->side, key, &step);
     }
     *count = added;

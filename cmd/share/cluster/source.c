@@ -9,6 +9,7 @@
 #include "cmd/share/cluster/change_log.h"
 #include "cmd/share/cluster/script.h"
 #include "cmd/share/cluster/source_list.h"
+#include "cmd/share/rules/acl_masks.h"
 #include "cmd/share/rules/obstacles.h"
 #include "lib/base/file.h"
 #include "lib/base/mount_table.h"
@@ -266,7 +267,7 @@ static int read_path(struct source *s, struct share_path *p, int64_t revision,
     if (error != 0) {
         return error;
     }
-    p->shared = r.entry;
+    mask_receive(p, &r.entry, r.closure);
     p->shared_obstacle = r.obstacle;
     p->revision = r.stat.st_mode != 0 ? revision : REVISION_UNKNOWN;
     p->earlier.count = 0;
@@ -287,7 +288,7 @@ static void take_stat(struct source *s, const struct listed_path *listed,
         found->mode == (S_IFREG | e.mode) &&
         blobs_put(s->side.blobs, buf_bytes(&found->contents), &e) == 0) {
         s->changes++;
-        p->shared = e;
+        mask_receive(p, &e, found->closure);
         p->shared_obstacle = OBSTACLE_NONE;
         p->revision = found->revision;
         p->may_be_mirrored = false;
@@ -362,7 +363,7 @@ static int read_listed(struct source *s, const struct source_list *list,
             s->changes += p->shared.kind != ENTRY_NONE ||
                           p->shared_obstacle != OBSTACLE_NONE;
             p->shared_obstacle = OBSTACLE_NONE;
-            p->shared = *ENTRY_MISSING;
+            mask_receive(p, ENTRY_MISSING, 0);
             p->revision = REVISION_UNKNOWN;
         }
     }

@@ -31,7 +31,8 @@ static const char *difference(const struct entry *local,
         memcmp(local->hash, shared->hash, SHA256_SIZE) != 0) {
         return "other contents";
     }
-    return local->mode != shared->mode ? "another mode" : NULL;
+    const bool has_other_mode = local->mode != shared->mode || local->acl_mask != shared->acl_mask;
+    return has_other_mode ? "another mode" : NULL;
 }
 
 /* Returns NULL unless a join of these roots replaces the path. */
@@ -158,7 +159,7 @@ static const struct diff_file *show(struct runner *r, const char *key,
     owners_put_account(&s->owner, ACCOUNT_GROUP, e->gid);
     s->file = (struct diff_file){
         .name = buf_bytes(&s->name),
-        .mode = types[e->kind] | e->mode,
+        .mode = types[e->kind] | e->mode | (e->acl_mask & MASK_RIGHTS) << 3,
         .owner = buf_bytes(&s->owner),
         .contents = is_lost ? (struct bytes){e->hash, SHA256_SIZE}
                             : buf_bytes(&s->contents),

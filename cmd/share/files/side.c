@@ -133,6 +133,24 @@ static int read_link(const struct side *s, struct place at, struct entry *ret)
         s->blobs, (struct bytes){(const uint8_t *)target, (size_t)size}, ret);
 }
 
+uint16_t side_acl_mask(const struct file_access *access)
+{
+    return access->labels.acl.size > 0
+               ? MASK_PRESENT | (access->mode >> 3 & MASK_RIGHTS)
+               : 0;
+}
+
+static int read_closure(struct reading *r)
+{
+    uint8_t value[sizeof r->closure];
+    const ssize_t size =
+        fgetxattr(r->fd, SIDE_ACL_CLOSURE, value, sizeof value);
+    r->closure = size == sizeof value ? get_u64(value) : 0;
+    const bool is_known =
+        size >= 0 || errno == ENODATA || errno == ERANGE || errno == EOPNOTSUPP;
+    return is_known ? 0 : side_is_missing(errno) ? EAGAIN : errno;
+}
+
 /* With an ACL, the mode shows the mask in place of the group's rights. */
 static int read_access(const struct side *s, struct reading *r)
 {
@@ -140,14 +158,12 @@ static int read_access(const struct side *s, struct reading *r)
     struct file_labels labels = {0};
     const bool is_directory = S_ISDIR(r->stat.st_mode);
     const int error =
-        s->is_source ? 0 : file_labels_read(r->fd, &arena, &labels);
+        s->is_source ? read_closure(r) : file_labels_read(r->fd, &arena, &labels);
     r->entry.kind = is_directory ? ENTRY_DIRECTORY : ENTRY_FILE;
     r->entry.mode = r->stat.st_mode & ((is_directory ? 07707 : 0707) |
                                        file_acl_group(labels.acl));
-    if ((r->stat.st_mode & ~r->entry.mode & S_IRWXG) != 0) {
-        r->acl_rights =
-            (r->entry.mode & S_IRWXG) | (r->stat.st_mode & S_IRWXG) >> 3;
-    }
+    r->entry.acl_mask = side_acl_mask(
+        &(struct file_access){.mode = r->stat.st_mode, .labels = labels});
     r->entry.uid = r->stat.st_uid;
     r->entry.gid = r->stat.st_gid;
     return error;
@@ -208,8 +224,18 @@ static mode_t published_mask(const struct side *s, const char *key,
     return is_current ? (mode_t)(rights & 07) << 3 : 0;
 }
 
+/* Changes in `mode` those rights of the mask in which the versions differ. */
+static mode_t change_mask(mode_t mode, const struct entry *from,
+                          const struct entry *to)
+{
+    const bool have_masks = from->acl_mask != 0 && to->acl_mask != 0;
+    const mode_t changed =
+        have_masks ? (mode_t)(from->acl_mask ^ to->acl_mask) << 3 : 0;
+    return (mode & ~changed) | ((mode_t)to->acl_mask << 3 & changed);
+}
+
 int side_choose_access(const struct side *s, const char *key,
-                       const struct entry *e, int replaced, int directory,
+                       const struct entry *from, const struct entry *e, int replaced, int directory,
                        struct arena *arena, struct file_access *ret)
 {
     const mode_t type = e->kind == ENTRY_DIRECTORY ? S_IFDIR : S_IFREG;
@@ -217,6 +243,7 @@ int side_choose_access(const struct side *s, const char *key,
     int error = 0;
     if (replaced >= 0) {
         error = file_access_read(replaced, arena, &old);
+        old.mode = change_mask(old.mode, from, e);
     } else if (directory >= 0) {
         int fd = side_open(directory, ".", O_RDONLY, false);
         error = fd >= 0 ? file_labels_read(fd, arena, &old.labels) : errno;
@@ -278,13 +305,48 @@ static int give_source_access(int fd, const struct file_access *access)
 
 /* The last fingerprint is that of the file itself, so that a later edit of the
  * file voids the list. */
-static void note_earlier(int fd, const struct versions *earlier)
+static bool has_earlier_versions(const struct step *step)
+{
+    const struct versions *earlier = step->earlier;
+    return step->to.kind == ENTRY_FILE && earlier != NULL &&
+           earlier->count > 1 &&
+           earlier->all[earlier->count - 1] ==
+               entry_fingerprint(step->key, &step->to);
+}
+
+void side_list_xattrs(const struct step *step,
+                      void (*add)(void *arg, const char *name, struct bytes value),
+                      void *arg)
 {
     scoped_buf value = {0};
-    for (size_t i = 0; i < earlier->count; i++) {
-        write_u64(&value, earlier->all[i]);
+    if (has_earlier_versions(step)) {
+        for (size_t i = 0; i < step->earlier->count; i++) {
+            write_u64(&value, step->earlier->all[i]);
+        }
+        add(arg, KV_TRIAL_EARLIER, buf_bytes(&value));
     }
-    (void)fsetxattr(fd, KV_TRIAL_EARLIER, value.data, value.size, 0);
+    if (step->to.acl_mask != 0) {
+        const uint8_t rights =
+            (step->to.mode & S_IRWXG) | (step->to.acl_mask & MASK_RIGHTS);
+        add(arg, SIDE_ACL_RIGHTS, (struct bytes){&rights, 1});
+    }
+    if (step->closure != 0) {
+        buf_clear(&value);
+        write_u64(&value, step->closure);
+        add(arg, SIDE_ACL_CLOSURE, buf_bytes(&value));
+    }
+}
+
+struct xattr_writer {
+    int fd, error;
+};
+
+static void write_xattr(void *arg, const char *name, struct bytes value)
+{
+    struct xattr_writer *w = arg;
+    if (fsetxattr(w->fd, name, value.data, value.size, 0) != 0) {
+        w->error = errno;
+    }
 }
 
 /* Returns an open descriptor, or -1. Only root can reach the new name. */
@@ -301,7 +363,7 @@ static int create_empty(struct place at, const struct entry *e)
 
 int side_create(const struct side *s, struct place at, const struct entry *e,
                 const struct file_access *access,
-                const struct versions *earlier, const struct timespec *time)
+                const struct step *published, const struct timespec *time)
 {
     scoped_buf contents = {0};
     int error = entry_has_contents(e) ? blobs_get(s->blobs, e, &contents) : 0;
@@ -317,8 +379,10 @@ int side_create(const struct side *s, struct place at, const struct entry *e,
     error = s->is_source ? give_source_access(fd, access)
                          : side_give_access(fd, access);
     error = error == 0 ? file_write_all(fd, buf_bytes(&contents)) : error;
-    if (error == 0 && earlier != NULL && earlier->count > 1) {
-        note_earlier(fd, earlier);
+    if (error == 0 && published != NULL && !s->is_plain) {
+        struct xattr_writer writer = {.fd = fd};
+        side_list_xattrs(published, write_xattr, &writer);
+        error = writer.error;
     }
     if (error == 0 && time != NULL) {
         (void)futimens(fd, (const struct timespec[]){*time, *time});

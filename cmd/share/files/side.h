@@ -9,12 +9,18 @@
 
 #include "cmd/common/installer.h"
 #include "cmd/share/files/blobs.h"
+#include "cmd/share/rules/steps.h"
 #include "lib/base/file_access.h"
 
 /* The largest value that a cluster can be set to accept. */
 #define SIDE_SIZE_MAX ((size_t)256 << 20)
-/* This attribute of a published path has its `acl_rights`, in one byte. */
-#define SIDE_ACL_RIGHTS "user.keelfs-share.acl_rights"
+/* The attributes of a published path that has an ACL. The first is one byte
+ * with two octal digits: the group's rights, and the ACL's mask. For example,
+ * under the default ACL `u:www-data:r,g::-` both a plain file and a key have
+ * the shared mode 0600, but only the plain file has 04 there. The second has
+ * eight bytes; see rules/acl_masks.h. */
+#define SIDE_ACL_RIGHTS  "user.keelfs-share.acl_rights"
+#define SIDE_ACL_CLOSURE "user.keelfs-share.acl_closure"
 
 struct side {
     struct ledger *ledger;
@@ -43,11 +49,7 @@ struct reading {
     bool is_open;      /* for writing; only known for a local file */
     bool is_immutable; /* or append-only; likewise */
     bool is_subvolume; /* of btrfs, below a local root */
-    /* The octal digits of the group's rights and of the ACL's mask, if the mask
-     * is the wider one; otherwise 0. For example, under the default ACL
-     * `u:www-data:r,g::-` both a plain file and a key have the shared mode
-     * 0600, but only the plain file has 04 here. */
-    uint8_t acl_rights;
+    uint64_t closure; /* of a path in the source */
     enum obstacle obstacle;
     int fd; /* of a file or directory, or -1 */
 };
@@ -60,17 +62,23 @@ int side_look(struct place at, bool is_root, struct reading *ret);
 int side_read(const struct side *s, struct place at, bool is_root,
               struct reading *ret);
 
-/* Reads the labels that this version of a path must get. `replaced` is the open
- * file that it replaces, or -1; it then inherits from `directory`. */
+/* Reads the labels that the version `e` of a path must get. `replaced` is the
+ * open file with the version `from`, or -1; it then inherits from `directory`. */
 int side_choose_access(const struct side *s, const char *key,
-                       const struct entry *e, int replaced, int directory,
+                       const struct entry *from, const struct entry *e, int replaced, int directory,
                        struct arena *arena, struct file_access *ret);
 int side_give_access(int fd, const struct file_access *access);
-/* Creates a version of a path under another name, and does not sync it.
- * `earlier` and `time` may be NULL. */
+/* Returns the entry's `acl_mask` for a path that has this access. */
+uint16_t side_acl_mask(const struct file_access *access);
+/* Calls `add` for each extended attribute with which the step is published. */
+void side_list_xattrs(const struct step *step,
+                      void (*add)(void *arg, const char *name, struct bytes value),
+                      void *arg);
+/* Creates a version of a path under another name, and does not sync it. It gets
+ * the attributes of the step `published`. That and `time` may be NULL. */
 int side_create(const struct side *s, struct place at, const struct entry *e,
                 const struct file_access *access,
-                const struct versions *earlier, const struct timespec *time);
+                const struct step *published, const struct timespec *time);
 /* Returns the owners and mode with which the source stores that version. */
 struct file_access side_source_access(const struct side *s, const char *key,
                                       const struct entry *e);

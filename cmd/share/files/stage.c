@@ -213,12 +213,13 @@ static int choose_local_access(const struct side *s, const struct step *step,
         at.directory = open_nearest_directory(s, step->key);
     }
     const int error =
-        side_choose_access(s, step->key, e, replaced, at.directory, arena, ret);
+        side_choose_access(s, step->key, &step->from, e, replaced, at.directory, arena, ret);
     (void)close(replaced);
     return error;
 }
 
-static int fill_slot(const struct side *s, const struct step *step,
+/* A new local path inherits its mask, which only now becomes known. */
+static int fill_slot(const struct side *s, struct step *step,
                      struct place slot, const struct timespec *time)
 {
     scoped_arena arena = {0};
@@ -228,18 +229,21 @@ static int fill_slot(const struct side *s, const struct step *step,
         return 0;
     }
     if (s->is_source) {
-        const struct versions *earlier = step->earlier;
-        const bool is_latest =
-            earlier != NULL && earlier->count > 0 &&
-            earlier->all[earlier->count - 1] == entry_fingerprint(step->key, e);
         access = side_source_access(s, step->key, e);
         return removes_directory(step)
                    ? 0
                    : side_create(s, slot, e, &access,
-                                 is_latest ? earlier : NULL, NULL);
+                                 step, NULL);
     }
     const int error = choose_local_access(s, step, e, &arena, &access);
-    return error == 0 ? side_create(s, slot, e, &access, NULL, time) : error;
+    if (error != 0) {
+        return error;
+    }
+    if (step->from.kind != step->to.kind && e == &step->to &&
+        e->kind != ENTRY_LINK) {
+        step->to.acl_mask = side_acl_mask(&access);
+    }
+    return side_create(s, slot, e, &access, NULL, time);
 }
 
 /* Links are synced with the stage, and some steps have no file. */
@@ -287,14 +291,14 @@ static void make_parents(const char *root)
 /* BIND ignores a file with an old time. All get the same one, so that no table
  * is older than the text from which it was made. All are written before any is
  * synced, so that the filesystem commits its journal only once. */
-enum status stage_prepare(const struct side *s, const struct steps *steps,
+enum status stage_prepare(const struct side *s, struct steps *steps,
                           struct fault *reterr)
 {
     scoped_stages all = {.side = s};
     const struct timespec now = clock_after(CLOCK_REALTIME, 0);
     char name[SLOT_NAME_SIZE];
     for (size_t i = 0; i < steps->count; i++) {
-        const struct step *step = &steps->all[i];
+        struct step *step = &steps->all[i];
         if (is_root(step) && !s->is_source) {
             make_parents(side_root(s, key_root(step->key)));
         }
@@ -325,10 +329,14 @@ enum status stage_prepare(const struct side *s, const struct steps *steps,
 
 /* --- applying, and taking back --- */
 
+/* A mask counts only beside another one, because the source has none. */
 static bool is_version(const struct side *s, const struct reading *r,
                        const struct entry *e)
 {
     struct entry found = r->entry;
+    if (found.acl_mask == 0 || e->acl_mask == 0) {
+        found.acl_mask = e->acl_mask;
+    }
     if (s->is_plain && found.kind == e->kind) {
         found.mode = e->mode;
         found.uid = e->uid;
@@ -369,11 +377,14 @@ static int protect(const struct installer_step *s,
     int error = examine(c->side, s->path, is_root(c->step), &r);
     /* A crash may have come between the change of the owner and of the mode. */
     r.entry.mode = r.entry.mode == to->mode ? from->mode : r.entry.mode;
+    if (r.entry.acl_mask == to->acl_mask) {
+        r.entry.acl_mask = from->acl_mask;
+    }
     if (error == 0 && !is_version(c->side, &r, from)) {
         return EAGAIN;
     }
     if (error == 0) {
-        error = side_choose_access(c->side, c->step->key, to,
+        error = side_choose_access(c->side, c->step->key, from, to,
                                    c->side->is_source ? -1 : r.fd, -1, &arena,
                                    &access);
     }

@@ -104,10 +104,10 @@ enum status journal_install(struct records *r, const struct side *local,
                             struct steps *steps, struct fault *reterr)
 {
     scoped_buf data = {0};
-    encode(local->ledger, steps, &data);
     enum status st = lock(r, reterr);
     st = st == ST_OK ? stage_prepare(local, steps, reterr) : st;
     if (st == ST_OK) {
+        encode(local->ledger, steps, &data);
         st = file_write(r->directory, JOURNAL, 0600, buf_bytes(&data), reterr);
     }
     if (st != ST_OK) {

@@ -301,7 +301,6 @@ static void update(struct local_scan *s, struct share_path *p,
     p->is_open = r->is_open;
     p->is_immutable = r->is_immutable;
     p->is_subvolume = r->is_subvolume;
-    p->acl_rights = r->acl_rights;
     p->local_obstacle = r->obstacle;
     p->scanned.inode = is_settled ? r->stat.st_ino : 0;
     p->scanned.scan = s->scans;

@@ -1,5 +1,8 @@
 #include "cmd/share/rules/entry.h"
 
+/* The mask is stored above the mode's bits, where release 0.12.0 ignores it. */
+#define MODE_BITS 12
+
 uint64_t hash_finish(struct sha256 *hash)
 {
     uint8_t all[SHA256_SIZE];
@@ -17,10 +20,10 @@ uint64_t hash_of(struct bytes data)
 uint64_t entry_fingerprint(const char *key, const struct entry *e)
 {
     scoped_buf all = {0};
-    struct entry ownerless = *e;
-    ownerless.uid = ownerless.gid = 0;
+    struct entry portable = *e;
+    portable.uid = portable.gid = portable.acl_mask = 0;
     write_sized(&all, bytes_of(key));
-    entry_write(&all, &ownerless);
+    entry_write(&all, &portable);
     return hash_of(buf_bytes(&all)) | 1;
 }
 
@@ -28,7 +31,7 @@ void entry_write(struct buf *to, const struct entry *e)
 {
     write_u8(to, (uint8_t)e->kind);
     if (e->kind != ENTRY_NONE) {
-        write_varint(to, e->mode);
+        write_varint(to, e->mode | (uint32_t)e->acl_mask << MODE_BITS);
         write_varint(to, e->uid);
         write_varint(to, e->gid);
     }
@@ -42,7 +45,9 @@ void entry_read(struct reader *r, struct entry *ret)
 {
     *ret = (struct entry){.kind = read_u8(r) % (ENTRY_LINK + 1)};
     if (ret->kind != ENTRY_NONE) {
-        ret->mode = read_varint(r) & 07777;
+        const uint64_t access = read_varint(r);
+        ret->mode = access & 07777;
+        ret->acl_mask = access >> MODE_BITS & (MASK_PRESENT | MASK_RIGHTS);
         ret->uid = (uint32_t)read_varint(r);
         ret->gid = (uint32_t)read_varint(r);
     }

@@ -7,9 +7,13 @@
 
 enum entry_kind { ENTRY_NONE, ENTRY_FILE, ENTRY_DIRECTORY, ENTRY_LINK };
 
+/* The bits of `acl_mask`. */
+enum { MASK_RIGHTS = 07, MASK_PRESENT = 010, MASK_BITS = 4 };
+
 /* A zeroed struct stands for a missing path. It has no padding. */
 struct entry {
-    uint32_t kind;     /* enum entry_kind */
+    uint16_t kind;     /* enum entry_kind */
+    uint16_t acl_mask; /* on this machine (acl_masks.h); 0 without an ACL */
     uint32_t mode;     /* a file has no set-ID bits, and a link no mode */
     uint32_t uid, gid; /* as this machine shows them; 0 for a link */
     uint64_t size;
@@ -29,7 +33,7 @@ static inline bool entry_has_contents(const struct entry *e)
 }
 
 /* Names this version of the path in the same way on every machine. It leaves
- * out the owners, and is never 0. */
+ * out the owners and the mask, and is never 0. */
 uint64_t entry_fingerprint(const char *key, const struct entry *e);
 
 void entry_write(struct buf *to, const struct entry *e);

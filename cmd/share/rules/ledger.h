@@ -124,6 +124,7 @@ struct share_path {
     struct entry shared;
     int64_t revision;        /* of its key, when it was read */
     bool may_be_mirrored;    /* plain `keelfs` has written the shared file */
+    uint64_t closure;        /* of the shared version; see acl_masks.h */
     struct versions earlier; /* the publisher's, before the shared version */
     struct versions seen;    /* the local versions since the base */
     enum package_change package;
@@ -149,7 +150,6 @@ struct share_path {
     bool is_open;       /* for writing */
     bool is_immutable;
     bool is_subvolume;  /* of btrfs, below a root */
-    uint8_t acl_rights; /* see struct reading */
     bool needs_sync;    /* a power cut may still damage that version */
     enum file_hold hold;
     struct scanned_file scanned;

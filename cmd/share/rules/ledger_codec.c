@@ -99,10 +99,11 @@ static void write_extension(struct buf *to, const struct ledger *l)
     write_u8(&fields, (uint8_t)l->lost);
     ledger_each(p, l)
     {
-        if (p->identity.followed != IDENTITY_NONE || p->cut_ns != 0) {
+        if (p->identity.followed != IDENTITY_NONE || p->cut_ns != 0 || p->closure != 0) {
             write_sized(&fields, p->node.key);
             write_varint(&fields, p->identity.followed);
             write_svarint(&fields, p->cut_ns);
+            write_varint(&fields, p->closure);
         }
     }
     write_path(to, &(struct share_path){.node.key = buf_bytes(&fields)});
@@ -274,6 +275,7 @@ static void read_extension(struct bytes fields,
         struct share_path *p = find_path(l, read_sized(&r), letters, &dropped);
         p->identity.followed = read_varint(&r);
         p->cut_ns = read_svarint(&r);
+        p->closure = read_varint(&r);
     }
 }
 

@@ -1,5 +1,6 @@
 #include "cmd/share/rules/path_rules.h"
 
+#include "cmd/share/rules/acl_masks.h"
 #include "cmd/share/rules/ignore.h"
 #include "cmd/share/rules/obstacles.h"
 #include "cmd/share/rules/own_writes.h"
@@ -162,6 +163,13 @@ static void skip_earlier_version(struct ledger *l, struct share_path *p)
     }
 }
 
+/* Fingerprints leave the mask out, so a skip would lose that change. */
+static bool has_narrowed_mask(const struct share_path *p)
+{
+    return mask_narrows(&p->base, &p->local) ||
+           mask_narrows(&p->base, &p->shared);
+}
+
 static void settle(struct ledger *l, struct share_path *p,
                    const struct facts *f)
 {
@@ -174,7 +182,8 @@ static void settle(struct ledger *l, struct share_path *p,
     }
     if (entry_equal(&p->local, &p->shared)) {
         ledger_agree(l, p, &p->local);
-    } else if (has_local_change(p) && has_shared_change(p)) {
+    } else if (has_local_change(p) && has_shared_change(p) &&
+               !has_narrowed_mask(p)) {
         skip_earlier_version(l, p);
     }
 }
@@ -213,12 +222,14 @@ bool entries_merge(const struct facts *f, struct merge_input in,
                           memcmp(shared->hash, base->hash, SHA256_SIZE) != 0 &&
                           memcmp(shared->hash, local->hash, SHA256_SIZE) != 0;
     *ret = has_local ? *local : *shared;
-    return base->kind == local->kind && base->kind == shared->kind &&
+    const bool is_merged = base->kind == local->kind && base->kind == shared->kind &&
            (!has_both ||
             (ret->kind == ENTRY_FILE && f->merge(f->arg, in, ret))) &&
            merge_number(base->mode, local->mode, shared->mode, &ret->mode) &&
            merge_number(base->uid, local->uid, shared->uid, &ret->uid) &&
            merge_number(base->gid, local->gid, shared->gid, &ret->gid);
+    mask_set(ret, masks_merge(base->acl_mask, local->acl_mask, shared->acl_mask));
+    return is_merged;
 }
 
 /* The result is kept, because a merge reads and compares three files. */

@@ -216,6 +216,9 @@ static bool install(struct round *r)
         if (s->result == STEP_DONE) {
             struct share_path *p = ledger_get(r->ledger, s->key);
             p->tried = own_writes_note_installed(p, &s->to);
+            if (s->from.kind != s->to.kind && s->to.kind == p->shared.kind) {
+                p->shared.acl_mask = s->to.acl_mask; /* it is inherited */
+            }
         }
     }
     r->is_complete = skipped == 0;

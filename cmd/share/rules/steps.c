@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "cmd/share/rules/acl_masks.h"
 #include "lib/base/array.h"
 
 static void add_step(struct steps *to, struct share_path *p,
@@ -14,7 +15,7 @@ static void add_step(struct steps *to, struct share_path *p,
                       .to = *now,
                       .keeps_copy = p->keeps_copy && entry_has_contents(from),
                       .earlier = &p->seen,
-                      .acl_rights = p->acl_rights};
+                      .closure = mask_closure_of(p, &p->shared, &p->tried)};
 }
 
 /* Returns the directory `from` without the rights that `now` takes away. */
@@ -24,6 +25,7 @@ static struct entry narrowed(const struct entry *from, const struct entry *now)
     const uint32_t of_group =
         from->gid == now->gid ? now->mode & 070 : (now->mode & 07) << 3;
     between.mode &= 07700 | of_group | (now->mode & 07);
+    between.acl_mask &= now->acl_mask;
     return between;
 }
 

@@ -19,6 +19,7 @@
 #include "cmd/share/local/local_sync.h"
 #include "cmd/share/local/packages.h"
 #include "cmd/share/local/roots.h"
+#include "cmd/share/rules/acl_masks.h"
 #include "cmd/share/rules/identity.h"
 #include "cmd/share/rules/own_writes.h"
 #include "cmd/share/service/check.h"
@@ -232,6 +233,7 @@ static void keep_local_access(struct ledger *l)
                 all[i]->mode = own.mode;
                 all[i]->uid = own.uid;
                 all[i]->gid = own.gid;
+                all[i]->acl_mask = own.acl_mask;
             }
         }
     }
@@ -274,6 +276,7 @@ static bool read_local(struct share_world *w)
     if (st == ST_OK) {
         identities_compare(&w->ledger);
         own_writes_hide(&w->ledger, &w->facts);
+        masks_follow_local(&w->ledger);
     }
     if (r->source.side.is_plain) {
         keep_local_access(&w->ledger);
@@ -310,6 +313,7 @@ static bool read_shared(struct share_world *w)
                         source_has_new_accounts(&r->source);
     if (r->is_source_due) {
         r->is_source_due = !succeeds(r, source_refresh(&r->source, &why), &why);
+        masks_follow_local(&w->ledger);
     }
     r->source.side.is_plain = r->local.side.is_plain = attrs->is_unsupported;
     if (attrs->is_unsupported) {

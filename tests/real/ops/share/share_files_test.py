@@ -606,6 +606,71 @@ def a_new_file_gets_the_acl_that_it_would_inherit_here(base):
         expect_equal({path: access(received + path) for path in modes}, expected, "the received paths")
 
 
+@test(limit=120)
+def a_chmod_that_narrows_only_an_acls_mask_closes_every_copy(base):
+    """`setfacl -dm u:4242:rx,g::-,o::-` has run on two machines. A third has no ACLs."""
+    anyone = 0xffffffff
+    acl = struct.pack("<I" + "HHI" * 5, 2, 1, 7, anyone, 2, 5, 4242, 4, 0, anyone, 16, 5, anyone, 32, 0, anyone)
+    for name in "etc/app", "two", "plain":
+        fill(base + "/" + name, {"conf": b"0"})
+    try:
+        for name in "etc/app", "two":
+            os.setxattr(base + "/" + name, "system.posix_acl_default", acl)
+    except OSError as error:
+        raise tap.Skip("cannot set an ACL: %s" % error)
+
+    def masks(share):
+        return {name: os.stat(share.directory + "/" + name).st_mode >> 3 & 7 for name in names}
+
+    def change(share, name, mode, *others):
+        os.chmod(share.directory + "/" + name, mode)
+        for each in share, *others:
+            each.settle()
+
+    names = "key", "edited", "kept", "refused", "site"
+    readable = dict.fromkeys(names, 4)
+    with sharing(base, {}) as one, Share(base, base + "/a", one.source, base + "/two") as two, \
+            Share(base, base + "/a", one.source, base + "/plain") as plain:
+        with stopped(one):
+            fill(one.directory, {"key": b"0", "edited": b"0", "kept": b"0", "refused": b"0", "site/key": b"0"})
+        for share in one, two, plain:
+            share.settle()
+        expect_equal(masks(two), {**readable, "site": 5}, "the masks of the new paths")
+
+        change(one, "key", 0o600, two)
+        change(two, "site", 0o700, one)
+        expect_equal([masks(one), masks(two)], [{**readable, "key": 0, "site": 0}] * 2, "the narrowed masks")
+
+        with stopped(two):  # it misses a change of the mask, which a machine without ACLs then overwrites
+            change(one, "edited", 0o600, plain)
+            put(plain.directory + "/edited", b"1")
+            plain.settle()
+        two.settle()
+        expect_equal((two.read("edited"), masks(two)["edited"]), (b"1", 0), "the file that was closed and edited")
+
+        change(two, "key", 0o640, one)
+        put(one.directory + "/key", b"1")
+        for share in one, two:
+            share.settle()
+        expect_equal([masks(one)["key"], masks(two)["key"]], [0, 4], "a wider mask stays on its machine")
+        change(one, "key", 0o640)
+        change(one, "key", 0o600, two)
+        expect_equal(masks(two)["key"], 0, "the mask that was narrowed again")
+
+        with stopped(two):  # its reload fails, so it takes the change back
+            change(one, "refused", 0o600)
+            put(two.place + "/deaf", b"")
+        expect(two.order("wait") != [], "the failure is not reported")
+        expect_equal(masks(two)["refused"], 4, "the mask after a failed reload")
+        expect_equal((two.order("reset"), masks(two)["refused"]), ([], 0), "the second attempt")
+
+        put(one.records + "/paused", b"")
+        change(one, "kept", 0o600, two)
+        expect_equal(one.order("reset"), [])
+        two.settle()
+        expect_equal([masks(one)["kept"], masks(two)["kept"]], [4, 4], "the masks after --reset")
+
+
 @test(limit=90)
 def no_revision_shows_a_file_that_was_private_before_and_after_a_publication(base):
     with sharing(base, {"opened/key": b"0", "closed/key": b"0"}) as share:
