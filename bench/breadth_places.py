@@ -50,6 +50,12 @@ def sh(text: str) -> str:
     return subprocess.run(["bash", "-ec", text], check=True, capture_output=True, text=True, timeout=600).stdout.strip()
 
 
+def cpu_ms(process: Process) -> float:
+    """Includes the children that the process has waited for, which count in ticks of 10 ms."""
+    ticks = pathlib.Path(f"/proc/{process.pid}/stat").read_text().rsplit(")", 1)[1].split()[13:15]
+    return time.clock_gettime((~process.pid << 3) | 2) * 1000 + 10 * sum(map(int, ticks))
+
+
 def wait_for(condition: Callable[[], object]) -> None:
     deadline = time.monotonic() + options.limit
     while time.monotonic() < deadline:
