@@ -72,7 +72,10 @@ class Sharing(Trials):
         row = self.fleet.service.row
         log = self.first.must("journalctl -q -o cat -u 'keelfs-share@*'")
         leaks = [self.first.must("find /cluster/etc -name %s" % shlex.quote(own)) for own in row.get("IGNORE", "").split()]
-        if "CHECK" in row and ("never passed" in log or "the check of" not in log):
+        has_rejected = "the check of" in log
+        if "CHECK" in row and "COMPILE" in row and "cannot build the files" in log:
+            has_rejected = self.first.attempt(row["CHECK"])[0] != 0  # the failed build has ended the trial before its check
+        if "CHECK" in row and ("never passed" in log or not has_rejected):
             return "the check has not rejected the typo, or has never passed"
         return "the cluster has " + " ".join(leaks) if any(leaks) else ""
 
