@@ -10,12 +10,15 @@
 #define CMD_COMMON_EDITOR_FILES_H
 
 #include <fnmatch.h>
+#include <string.h>
 
 /* Whether the name is that of a swap, lock, autosave or backup file. */
 static inline bool editor_files_match(const char *name)
 {
-    return fnmatch("@(.*.sw[a-px]|.*.swpx|.#*|#*#|*~)", name, FNM_EXTMATCH) ==
-           0;
+    const bool may_match =
+        name[0] == '.' || name[0] == '#' || strchr(name, '~') != NULL;
+    return may_match && fnmatch("@(.*.sw[a-px]|.*.swpx|.#*|#*#|*~)", name,
+                                FNM_EXTMATCH) == 0;
 }
 
 #endif

@@ -13,6 +13,8 @@ struct file_labels {
 };
 
 int file_labels_read(int fd, struct arena *arena, struct file_labels *ret);
+/* Reads only the access ACL. */
+int file_acl_read(int fd, struct arena *arena, struct bytes *ret);
 struct file_labels file_labels_copy(struct arena *arena, struct file_labels l);
 /* Returns what a new file of this type inherits from its directory. */
 struct file_labels file_labels_inherit(struct file_labels directory,

@@ -133,9 +133,9 @@ static int expect_version(const struct edit *e, const struct step *s,
         r.entry.gid = s->from.gid;
     }
     r.entry.acl_mask = s->from.acl_mask;
-    const bool has_changed = error == 0
-                                 ? !entry_equal(&r.entry, &s->from) || r.closure != p->closure
-                                 : side_is_missing(error) || error == ESTALE;
+    const bool has_changed =
+        error == 0 ? !entry_equal(&r.entry, &s->from) || r.closure != p->closure
+                   : side_is_missing(error) || error == ESTALE;
     return has_changed ? EAGAIN : error;
 }
 

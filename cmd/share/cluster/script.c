@@ -94,8 +94,8 @@ int script_put(struct script *t, const struct side *s, struct store_key k,
     return error;
 }
 
-void script_put_access(struct script *t, const struct side *s, struct store_key k,
-                       const struct step *step)
+void script_put_access(struct script *t, const struct side *s,
+                       struct store_key k, const struct step *step)
 {
     const struct entry *e = &step->to;
     buf_printf(&t->operations,

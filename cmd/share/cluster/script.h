@@ -40,8 +40,8 @@ void script_compare_below(struct script *t, struct store_key k,
 int script_put(struct script *t, const struct side *s, struct store_key k,
                const struct step *step);
 /* Changes only the mode, owners and mask of a directory that has a key. */
-void script_put_access(struct script *t, const struct side *s, struct store_key k,
-                       const struct step *step);
+void script_put_access(struct script *t, const struct side *s,
+                       struct store_key k, const struct step *step);
 void script_delete(struct script *t, struct store_key k);
 void script_stat(struct script *t, struct store_key k, bool wants_contents);
 /* Requires the source's mark (rules/parts.h) to name the machine `from`, and
@@ -63,7 +63,7 @@ struct script_stat {
     bool has_contents;            /* or the fields below are not set */
     uint32_t mode, uid, gid;      /* the mode includes the type */
     struct buf contents, earlier; /* the latter is KV_TRIAL_EARLIER */
-    uint64_t closure; /* SIDE_ACL_CLOSURE, or 0 */
+    uint64_t closure;             /* SIDE_ACL_CLOSURE, or 0 */
 };
 void script_stat_fini(struct script_stat *s);
 #define scoped_script_stat                                                     \

@@ -215,35 +215,11 @@ static int read_attributes(const struct source *s, int fd, struct share_path *p)
     return 0;
 }
 
-/* The paths of one directory follow each other, and each lookup is a request.
- */
-struct cursor {
-    struct buf parent; /* its key; after a failure, that of the path */
-    int directory;
-};
-
-static struct place find_place(const struct source *s, const char *key,
-                               struct cursor *c)
-{
-    const struct bytes parent = {(const uint8_t *)key,
-                                 (size_t)(safe_path_last(key) - key)};
-    if (parent.size > 0 && bytes_equal(parent, buf_bytes(&c->parent)) &&
-        c->directory >= 0) {
-        return (struct place){c->directory, safe_path_last(key)};
-    }
-    (void)close(c->directory);
-    buf_clear(&c->parent);
-    buf_append(&c->parent, parent);
-    const struct place at = side_place(&s->side, key);
-    c->directory = at.directory;
-    return at;
-}
-
 /* A path that changes meanwhile comes up again in the next list. The store's
  * roles can deny this machine a file that it can list, which then stays as it
  * was. */
 static int read_path(struct source *s, struct share_path *p, int64_t revision,
-                     struct cursor *c)
+                     struct side_cursor *c)
 {
     if (obstacle_of_key(p->key) != OBSTACLE_NONE) {
         p->shared = *ENTRY_MISSING;
@@ -252,7 +228,7 @@ static int read_path(struct source *s, struct share_path *p, int64_t revision,
         return 0;
     }
     const bool is_root = p->key[1] == '\0';
-    const struct place at = find_place(s, p->key, c);
+    const struct place at = side_cursor_place(c, &s->side, p->key);
     scoped_reading r = {.fd = -1};
     int error = at.directory < 0 && !side_is_missing(errno) ? errno : 0;
     if (at.directory >= 0) {
@@ -278,8 +254,7 @@ static int read_path(struct source *s, struct share_path *p, int64_t revision,
 static void take_stat(struct source *s, const struct listed_path *listed,
                       const struct script_stat *found)
 {
-    struct share_path *p =
-        ledger_get(s->side.ledger, (const char *)listed->node.key.data);
+    struct share_path *p = listed->path;
     struct entry e = {.kind = ENTRY_FILE,
                       .mode = found->mode & 0777,
                       .uid = found->uid,
@@ -334,8 +309,7 @@ static int read_in_batches(struct source *s, const struct source_list *list,
     for (struct omap_node *n = omap_first(&list->paths);
          n != NULL && error == 0;) {
         const struct listed_path *listed = (struct listed_path *)n;
-        const struct share_path *p =
-            ledger_get(s->side.ledger, (const char *)n->key.data);
+        const struct share_path *p = listed->path;
         if (listed->revision > 0 && listed->revision != p->revision &&
             !listed->is_directory && obstacle_of_key(p->key) == OBSTACLE_NONE) {
             batch[count++] = listed;
@@ -349,31 +323,49 @@ static int read_in_batches(struct source *s, const struct source_list *list,
     return error;
 }
 
-/* Counts the changes in s->changes. The root's revision is mostly due to the
- * trial attributes. */
-static int read_listed(struct source *s, const struct source_list *list,
-                       struct buf *reterr_key)
+static void note_missing(struct source *s, struct share_path *p)
+{
+    s->changes +=
+        p->shared.kind != ENTRY_NONE || p->shared_obstacle != OBSTACLE_NONE;
+    p->shared_obstacle = OBSTACLE_NONE;
+    mask_receive(p, ENTRY_MISSING, 0);
+    p->revision = REVISION_UNKNOWN;
+}
+
+/* Finds the records of the listed paths, and notes that all others are missing.
+ * The list and the ledger have the same order. */
+static void match_list(struct source *s, const struct source_list *list)
 {
     struct ledger *l = s->side.ledger;
-    struct cursor c = {.directory = -1};
-    int error = 0;
-    ledger_each(p, l)
-    {
-        if (omap_find(&list->paths, p->node.key) == NULL) {
-            s->changes += p->shared.kind != ENTRY_NONE ||
-                          p->shared_obstacle != OBSTACLE_NONE;
-            p->shared_obstacle = OBSTACLE_NONE;
-            mask_receive(p, ENTRY_MISSING, 0);
-            p->revision = REVISION_UNKNOWN;
+    struct share_path *p = l->first;
+    for (struct omap_node *n = omap_first(&list->paths); n != NULL;
+         n = omap_next(n)) {
+        struct listed_path *listed = (struct listed_path *)n;
+        for (; p != NULL && bytes_compare(p->node.key, n->key) < 0;
+             p = p->next) {
+            note_missing(s, p);
         }
+        const bool is_known = p != NULL && bytes_equal(p->node.key, n->key);
+        listed->path = is_known ? p : ledger_get(l, (const char *)n->key.data);
+        p = listed->path->next;
     }
-    if (!needs_authors(s) && read_in_batches(s, list, BATCH_MAX) == E2BIG) {
-        (void)read_in_batches(s, list, BATCH_SMALL);
+    for (; p != NULL; p = p->next) {
+        note_missing(s, p);
     }
+}
+
+/* Reads the paths whose versions are still not the listed ones, and counts the
+ * changes in s->changes. The root's revision is mostly due to the trial
+ * attributes. */
+static int read_singly(struct source *s, const struct source_list *list,
+                       struct buf *reterr_key)
+{
+    struct side_cursor c = {0};
+    int error = 0;
     for (struct omap_node *n = omap_first(&list->paths);
          n != NULL && error == 0; n = omap_next(n)) {
         const int64_t revision = ((struct listed_path *)n)->revision;
-        struct share_path *p = ledger_get(l, (const char *)n->key.data);
+        struct share_path *p = ((struct listed_path *)n)->path;
         const struct entry old = p->shared;
         const int64_t old_revision = p->revision;
         const enum obstacle old_obstacle = p->shared_obstacle;
@@ -389,8 +381,7 @@ static int read_listed(struct source *s, const struct source_list *list,
             s->on_path(s->arg);
         }
     }
-    (void)close(c.directory);
-    buf_fini(&c.parent);
+    side_cursor_close(&c);
     return error;
 }
 
@@ -487,10 +478,17 @@ static int read_once(struct source *s, bool *ret_has_changed,
     if (error == 0 && are_attrs_due) {
         error = read_attrs(s, list.attrs_revision);
     }
-    const uint64_t changes = s->changes;
+    uint64_t changes = s->changes;
     if (error == 0) {
         expire(s->side.ledger);
-        error = read_listed(s, &list, reterr_key);
+        match_list(s, &list);
+        if (!needs_authors(s) &&
+            read_in_batches(s, &list, BATCH_MAX) == E2BIG) {
+            (void)read_in_batches(s, &list, BATCH_SMALL);
+        }
+        /* So far, the ledger has only got the versions that the list names. */
+        changes = list.is_of_one_revision ? s->changes : changes;
+        error = read_singly(s, &list, reterr_key);
     }
     error = error == 0 ? read_mark(s, &list) : error;
     /* A verdict that is newer than the list may be about other files. */
@@ -514,7 +512,8 @@ static void read_size_max(struct source *s)
     }
 }
 
-/* The last pass shows that nothing has changed while the files were read. */
+/* The last pass has read all paths at one revision, or shows that nothing has
+ * changed while they were read. */
 enum status source_refresh(struct source *s, struct fault *reterr)
 {
     scoped_buf key = {0}, path = {0};

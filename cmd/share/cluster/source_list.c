@@ -15,13 +15,11 @@
 static struct listed_path *add(struct source_list *to, struct bytes key,
                                int64_t revision)
 {
-    struct listed_path *p = (void *)omap_find(&to->paths, key);
-    if (p == NULL) {
-        p = arena_get_zeroed(&to->arena, sizeof *p);
-        p->node.key = bytes_of(arena_text(&to->arena, key));
-        p->revision = REVISION_NONE;
-        (void)omap_insert(&to->paths, &p->node);
-    }
+    struct listed_path *new = arena_get_zeroed(&to->arena, sizeof *new);
+    new->node.key = bytes_of(arena_text(&to->arena, key));
+    new->revision = REVISION_NONE;
+    struct listed_path *p = (void *)omap_insert(&to->paths, &new->node);
+    p = p != NULL ? p : new;
     p->revision = revision > p->revision ? revision : p->revision;
     return p;
 }
@@ -44,8 +42,30 @@ static void put_name(struct buf *key, const char *name, size_t size)
     } else if (size > NAME_MAX) {
         buf_printf(key, "/%%+%.*s", NAME_MAX - 2, name);
     } else {
-        buf_printf(key, "/%.*s", (int)size, name);
+        buf_append_byte(key, '/');
+        buf_append(key, (struct bytes){(const uint8_t *)name, size});
     }
+}
+
+/* Most keys lie in the same directory as the one before. That and all above it
+ * are in the list already. */
+static const char *skip_recent_directory(const struct source_list *list,
+                                         size_t root, const char *rest,
+                                         struct buf *key)
+{
+    if (list->recent == NULL) {
+        return rest;
+    }
+    const char *recent = (const char *)list->recent->node.key.data;
+    const struct bytes below_root = bytes_after(list->recent->node.key, 1);
+    const bool is_inside = key_root(recent) == root &&
+                           bytes_starts_with(bytes_of(rest), below_root) &&
+                           rest[below_root.size] == '/';
+    if (!is_inside) {
+        return rest;
+    }
+    buf_append(key, below_root);
+    return rest + below_root.size;
 }
 
 /* Adds the path and those above it, up to a scratch name or an obstacle. */
@@ -54,10 +74,15 @@ static void add_path(struct source_list *to, size_t root, const char *rest,
 {
     scoped_buf key = {0};
     buf_append_byte(&key, (uint8_t)('A' + root));
+    rest = skip_recent_directory(to, root, rest, &key);
     while (rest[0] != '\0' && strcmp(rest, "/") != 0 &&
            obstacle_of_key(buf_text(&key)) == OBSTACLE_NONE) {
         const size_t size = strcspn(rest + 1, "/"), start = key.size + 1;
-        add(to, buf_bytes(&key), REVISION_NONE)->is_directory = true;
+        if (to->recent == NULL ||
+            !bytes_equal(to->recent->node.key, buf_bytes(&key))) {
+            to->recent = add(to, buf_bytes(&key), REVISION_NONE);
+            to->recent->is_directory = true;
+        }
         put_name(&key, rest + 1, size);
         if (ignore_is_scratch(buf_text(&key) + start)) {
             return;
@@ -146,6 +171,8 @@ static int list_directory(const struct source *s, const char *directory,
     const bool walks = failure == EFBIG || failure == EACCES ||
                        failure == EINVAL || side_is_missing(failure);
     int error = walks ? 0 : failure;
+    to->is_of_one_revision =
+        !walks && strcmp(directory, s->roots[0].directory) == 0;
     if (walks && strcmp(directory, s->roots[0].directory) == 0) {
         to->mark = MARK_POSSIBLE;
     }

@@ -10,15 +10,18 @@
 struct listed_path {
     struct omap_node node; /* by the ledger's key, which ends with a NUL */
     int64_t revision;
-    bool is_directory; /* or it is not known to be a file */
+    bool is_directory;       /* or it is not known to be a file */
+    struct share_path *path; /* in the ledger; source.c sets it */
 };
 
 /* A zeroed struct is empty. It has the directories above each path too. */
 struct source_list {
     struct arena arena;
     struct omap paths;
-    int64_t newest_revision; /* of all keys that were listed */
+    struct listed_path *recent; /* the directory that was added last */
+    int64_t newest_revision;    /* of all keys that were listed */
     int64_t attrs_revision;  /* of the marker that has the trial attributes */
+    bool is_of_one_revision; /* one request has listed all keys */
     enum { MARK_ABSENT, MARK_LISTED, MARK_POSSIBLE } mark;
 };
 

@@ -31,7 +31,8 @@ static const char *difference(const struct entry *local,
         memcmp(local->hash, shared->hash, SHA256_SIZE) != 0) {
         return "other contents";
     }
-    const bool has_other_mode = local->mode != shared->mode || local->acl_mask != shared->acl_mask;
+    const bool has_other_mode =
+        local->mode != shared->mode || local->acl_mask != shared->acl_mask;
     return has_other_mode ? "another mode" : NULL;
 }
 

@@ -311,7 +311,7 @@ static bool find_wrong_owner(struct share_plan *p, size_t root,
     } else if (root == 0) {
         owners_monitor_recall(&p->runner, &local);
     }
-    (void)owners_check(s->name, r->source, &local, OWNERS_NUMBERS, -1,
+    (void)owners_check(s->name, r->source, &local, OWNERS_NUMBERS, NULL, -1,
                        &findings);
     owners_record_fini(&local);
     char *text = arena_text(&p->arena, buf_bytes(&findings));

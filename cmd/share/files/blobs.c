@@ -2,7 +2,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <stdio.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -16,9 +15,12 @@
 
 static const char *name_of(const struct entry *e, char ret[NAME_SIZE])
 {
+    static const char digits[] = "0123456789abcdef";
     for (size_t i = 0; i < SHA256_SIZE; i++) {
-        (void)snprintf(ret + 2 * i, 3, "%02x", e->hash[i]);
+        ret[2 * i] = digits[e->hash[i] >> 4];
+        ret[2 * i + 1] = digits[e->hash[i] & 15];
     }
+    ret[NAME_SIZE - 1] = '\0';
     return ret;
 }
 

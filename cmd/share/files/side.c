@@ -82,6 +82,30 @@ struct place side_place(const struct side *s, const char *key)
     return found;
 }
 
+void side_cursor_close(struct side_cursor *c)
+{
+    if (c->at.name != NULL) {
+        place_close(&c->at);
+    }
+    buf_fini(&c->parent);
+    *c = (struct side_cursor){0};
+}
+
+struct place side_cursor_place(struct side_cursor *c, const struct side *s,
+                               const char *key)
+{
+    const char *name = safe_path_last(key);
+    const struct bytes parent = {(const uint8_t *)key, (size_t)(name - key)};
+    if (parent.size > 0 && bytes_equal(parent, buf_bytes(&c->parent)) &&
+        c->at.directory >= 0) {
+        return (struct place){c->at.directory, name};
+    }
+    side_cursor_close(c);
+    buf_append(&c->parent, parent);
+    c->at = side_place(s, key);
+    return c->at;
+}
+
 /* --- reading --- */
 
 /* A mount point is not examined, because its server may hang. */
@@ -157,8 +181,8 @@ static int read_access(const struct side *s, struct reading *r)
     scoped_arena arena = {0};
     struct file_labels labels = {0};
     const bool is_directory = S_ISDIR(r->stat.st_mode);
-    const int error =
-        s->is_source ? read_closure(r) : file_labels_read(r->fd, &arena, &labels);
+    const int error = s->is_source ? read_closure(r)
+                                   : file_acl_read(r->fd, &arena, &labels.acl);
     r->entry.kind = is_directory ? ENTRY_DIRECTORY : ENTRY_FILE;
     r->entry.mode = r->stat.st_mode & ((is_directory ? 07707 : 0707) |
                                        file_acl_group(labels.acl));
@@ -234,34 +258,39 @@ static mode_t change_mask(mode_t mode, const struct entry *from,
     return (mode & ~changed) | ((mode_t)to->acl_mask << 3 & changed);
 }
 
-int side_choose_access(const struct side *s, const char *key,
-                       const struct entry *from, const struct entry *e, int replaced, int directory,
-                       struct arena *arena, struct file_access *ret)
+/* The ACL's other entries keep what its mask has allowed them. */
+static struct file_access access_with(const struct entry *e,
+                                      struct file_labels labels, mode_t mask,
+                                      struct arena *arena)
 {
-    const mode_t type = e->kind == ENTRY_DIRECTORY ? S_IFDIR : S_IFREG;
+    const mode_t mode = e->mode | (labels.acl.size > 0 ? mask & S_IRWXG : 0);
+    labels.acl = file_acl_with_group(arena, labels.acl, e->mode);
+    return (struct file_access){
+        .mode = mode, .uid = e->uid, .gid = e->gid, .labels = labels};
+}
+
+int side_access_replacing(int replaced, const struct entry *from,
+                          const struct entry *e, struct arena *arena,
+                          struct file_access *ret)
+{
     struct file_access old = {0};
-    int error = 0;
-    if (replaced >= 0) {
-        error = file_access_read(replaced, arena, &old);
-        old.mode = change_mask(old.mode, from, e);
-    } else if (directory >= 0) {
-        int fd = side_open(directory, ".", O_RDONLY, false);
-        error = fd >= 0 ? file_labels_read(fd, arena, &old.labels) : errno;
-        old.labels = file_labels_inherit(old.labels, type);
-        if (old.labels.acl.size > 0) {
-            old.mode =
-                published_mask(s, key, e) & file_acl_mask(old.labels.acl);
-        }
-        close_quietly(&fd);
-    }
-    /* The ACL's other entries keep what its mask has allowed them. */
-    const mode_t mask = old.labels.acl.size > 0 ? old.mode & S_IRWXG : 0;
-    *ret = (struct file_access){.mode = e->mode | mask,
-                                .uid = e->uid,
-                                .gid = e->gid,
-                                .labels = old.labels};
-    ret->labels.acl = file_acl_with_group(arena, old.labels.acl, e->mode);
+    const int error =
+        replaced >= 0 ? file_access_read(replaced, arena, &old) : 0;
+    *ret = access_with(e, old.labels, change_mask(old.mode, from, e), arena);
     return error;
+}
+
+struct file_access side_access_inherited(const struct side *s, const char *key,
+                                         const struct entry *e,
+                                         struct file_labels directory,
+                                         struct arena *arena)
+{
+    const struct file_labels labels = file_labels_inherit(
+        directory, e->kind == ENTRY_DIRECTORY ? S_IFDIR : S_IFREG);
+    const mode_t mask = labels.acl.size > 0 ? published_mask(s, key, e) &
+                                                  file_acl_mask(labels.acl)
+                                            : 0;
+    return access_with(e, labels, mask, arena);
 }
 
 int side_give_access(int fd, const struct file_access *access)
@@ -315,7 +344,8 @@ static bool has_earlier_versions(const struct step *step)
 }
 
 void side_list_xattrs(const struct step *step,
-                      void (*add)(void *arg, const char *name, struct bytes value),
+                      void (*add)(void *arg, const char *name,
+                                  struct bytes value),
                       void *arg)
 {
     scoped_buf value = {0};
@@ -362,8 +392,8 @@ static int create_empty(struct place at, const struct entry *e)
 }
 
 int side_create(const struct side *s, struct place at, const struct entry *e,
-                const struct file_access *access,
-                const struct step *published, const struct timespec *time)
+                const struct file_access *access, const struct step *published,
+                const struct timespec *time)
 {
     scoped_buf contents = {0};
     int error = entry_has_contents(e) ? blobs_get(s->blobs, e, &contents) : 0;
@@ -386,9 +416,6 @@ int side_create(const struct side *s, struct place at, const struct entry *e,
     }
     if (error == 0 && time != NULL) {
         (void)futimens(fd, (const struct timespec[]){*time, *time});
-    }
-    if (error == 0 && !s->is_source) { /* so that the caller's sync is fast */
-        (void)sync_file_range(fd, 0, 0, SYNC_FILE_RANGE_WRITE);
     }
     return close(fd) != 0 && error == 0 ? errno : error;
 }

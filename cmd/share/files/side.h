@@ -14,6 +14,10 @@
 
 /* The largest value that a cluster can be set to accept. */
 #define SIDE_SIZE_MAX ((size_t)256 << 20)
+/* Each fsync() can cost a commit of the filesystem's journal. For more paths of
+ * a root, as in a first scan, one syncfs() is cheaper, although it also waits
+ * for other programs' data. */
+#define FSYNCS_MAX 100
 /* The attributes of a published path that has an ACL. The first is one byte
  * with two octal digits: the group's rights, and the ACL's mask. For example,
  * under the default ACL `u:www-data:r,g::-` both a plain file and a key have
@@ -35,6 +39,16 @@ struct side {
 const char *side_root(const struct side *s, size_t root);
 /* The name points into `key` or the ledger. */
 struct place side_place(const struct side *s, const char *key);
+/* Keeps a directory open, because the paths in it follow each other. A zeroed
+ * struct has none. */
+struct side_cursor {
+    struct buf parent; /* its key, with a slash; empty for a root's */
+    struct place at;   /* if it has a name */
+};
+/* Like side_place(), but the cursor closes the directory. */
+struct place side_cursor_place(struct side_cursor *c, const struct side *s,
+                               const char *key);
+void side_cursor_close(struct side_cursor *c);
 /* Like openat(2), for a name in a directory. It fails with EXDEV for a mount
  * point, unless that is the root. */
 int side_open(int directory, const char *name, int flags, bool is_root);
@@ -49,7 +63,7 @@ struct reading {
     bool is_open;      /* for writing; only known for a local file */
     bool is_immutable; /* or append-only; likewise */
     bool is_subvolume; /* of btrfs, below a local root */
-    uint64_t closure; /* of a path in the source */
+    uint64_t closure;  /* of a path in the source */
     enum obstacle obstacle;
     int fd; /* of a file or directory, or -1 */
 };
@@ -62,23 +76,29 @@ int side_look(struct place at, bool is_root, struct reading *ret);
 int side_read(const struct side *s, struct place at, bool is_root,
               struct reading *ret);
 
-/* Reads the labels that the version `e` of a path must get. `replaced` is the
- * open file with the version `from`, or -1; it then inherits from `directory`. */
-int side_choose_access(const struct side *s, const char *key,
-                       const struct entry *from, const struct entry *e, int replaced, int directory,
-                       struct arena *arena, struct file_access *ret);
+/* Reads the labels and the mask that the version `e` of a local path gets when
+ * it replaces the open file `replaced`, which has the version `from`. */
+int side_access_replacing(int replaced, const struct entry *from,
+                          const struct entry *e, struct arena *arena,
+                          struct file_access *ret);
+/* Returns those of a new path in a directory that has these labels. */
+struct file_access side_access_inherited(const struct side *s, const char *key,
+                                         const struct entry *e,
+                                         struct file_labels directory,
+                                         struct arena *arena);
 int side_give_access(int fd, const struct file_access *access);
 /* Returns the entry's `acl_mask` for a path that has this access. */
 uint16_t side_acl_mask(const struct file_access *access);
 /* Calls `add` for each extended attribute with which the step is published. */
 void side_list_xattrs(const struct step *step,
-                      void (*add)(void *arg, const char *name, struct bytes value),
+                      void (*add)(void *arg, const char *name,
+                                  struct bytes value),
                       void *arg);
 /* Creates a version of a path under another name, and does not sync it. It gets
  * the attributes of the step `published`. That and `time` may be NULL. */
 int side_create(const struct side *s, struct place at, const struct entry *e,
-                const struct file_access *access,
-                const struct step *published, const struct timespec *time);
+                const struct file_access *access, const struct step *published,
+                const struct timespec *time);
 /* Returns the owners and mode with which the source stores that version. */
 struct file_access side_source_access(const struct side *s, const char *key,
                                       const struct entry *e);

@@ -19,6 +19,11 @@ struct stages {
     const struct side *side;
     uint32_t roots; /* a bit for each that has a step */
     int fds[SHARE_ROOTS_MAX];
+    struct side_cursor cursor;
+    /* What the new paths in the directory of the step `heir` inherit. */
+    const struct step *heir;
+    struct file_labels inherited;
+    struct arena arena;
 };
 
 struct homes {
@@ -80,6 +85,8 @@ static void stages_close(struct stages *all)
             (void)close(all->fds[i]);
         }
     }
+    side_cursor_close(&all->cursor);
+    arena_fini(&all->arena);
 }
 #define scoped_stages __attribute__((cleanup(stages_close))) struct stages
 
@@ -199,29 +206,60 @@ static int open_nearest_directory(const struct side *s, const char *key)
     }
 }
 
-static int choose_local_access(const struct side *s, const struct step *step,
+static bool have_same_directory(const char *one, const char *other)
+{
+    const size_t size = (size_t)(safe_path_last(one) - one);
+    return size > 0 && size == (size_t)(safe_path_last(other) - other) &&
+           memcmp(one, other, size) == 0;
+}
+
+static int read_inherited(struct stages *all, const struct step *step)
+{
+    if (all->heir != NULL && have_same_directory(all->heir->key, step->key)) {
+        return 0;
+    }
+    scoped_place above = {open_nearest_directory(all->side, step->key), "."};
+    arena_clear(&all->arena);
+    all->inherited = (struct file_labels){0};
+    all->heir = step;
+    if (above.directory < 0) {
+        return 0;
+    }
+    const int fd = side_open(above.directory, ".", O_RDONLY, false);
+    const int error =
+        fd >= 0 ? file_labels_read(fd, &all->arena, &all->inherited) : errno;
+    (void)close(fd);
+    return error;
+}
+
+static int choose_local_access(struct stages *all, const struct step *step,
                                const struct entry *e, struct arena *arena,
                                struct file_access *ret)
 {
-    scoped_place at = side_place(s, step->key);
-    const int replaced =
-        step->from.kind == e->kind && e->kind != ENTRY_LINK
-            ? side_open(at.directory, at.name, O_RDONLY | O_NONBLOCK | O_NOCTTY,
-                        is_root(step))
-            : -1;
-    if (at.directory < 0) {
-        at.directory = open_nearest_directory(s, step->key);
+    int replaced = -1;
+    if (step->from.kind == e->kind && e->kind != ENTRY_LINK) {
+        const struct place at =
+            side_cursor_place(&all->cursor, all->side, step->key);
+        replaced = side_open(at.directory, at.name,
+                             O_RDONLY | O_NONBLOCK | O_NOCTTY, is_root(step));
+    }
+    if (replaced < 0) {
+        const int error = read_inherited(all, step);
+        *ret = side_access_inherited(all->side, step->key, e, all->inherited,
+                                     arena);
+        return error;
     }
     const int error =
-        side_choose_access(s, step->key, &step->from, e, replaced, at.directory, arena, ret);
+        side_access_replacing(replaced, &step->from, e, arena, ret);
     (void)close(replaced);
     return error;
 }
 
 /* A new local path inherits its mask, which only now becomes known. */
-static int fill_slot(const struct side *s, struct step *step,
-                     struct place slot, const struct timespec *time)
+static int fill_slot(struct stages *all, struct step *step, struct place slot,
+                     const struct timespec *time)
 {
+    const struct side *s = all->side;
     scoped_arena arena = {0};
     const struct entry *e = removes_directory(step) ? &step->from : &step->to;
     struct file_access access;
@@ -232,10 +270,9 @@ static int fill_slot(const struct side *s, struct step *step,
         access = side_source_access(s, step->key, e);
         return removes_directory(step)
                    ? 0
-                   : side_create(s, slot, e, &access,
-                                 step, NULL);
+                   : side_create(s, slot, e, &access, step, NULL);
     }
-    const int error = choose_local_access(s, step, e, &arena, &access);
+    const int error = choose_local_access(all, step, e, &arena, &access);
     if (error != 0) {
         return error;
     }
@@ -246,27 +283,61 @@ static int fill_slot(const struct side *s, struct step *step,
     return side_create(s, slot, e, &access, NULL, time);
 }
 
-/* Links are synced with the stage, and some steps have no file. */
-static int sync_slot(struct place slot)
-{
-    const int fd = side_open(slot.directory, slot.name, O_RDONLY, false);
-    if (fd < 0) {
-        return side_is_missing(errno) ? 0 : errno;
-    }
-    const int error = fsync(fd) == 0 ? 0 : errno;
-    (void)close(fd);
-    return error;
-}
-
 static struct place slot_of(int stage, size_t i, char name[SLOT_NAME_SIZE])
 {
     (void)snprintf(name, SLOT_NAME_SIZE, "%zu", i);
     return (struct place){stage, name};
 }
 
+static int start_writeback(int fd)
+{
+    (void)sync_file_range(fd, 0, 0, SYNC_FILE_RANGE_WRITE);
+    return 0;
+}
+
+/* Links are synced with the stage, and some steps have no file. */
+static enum status sync_slots(struct stages *all, const struct steps *steps,
+                              int (*how)(int), struct fault *reterr)
+{
+    char name[SLOT_NAME_SIZE];
+    for (size_t i = 0; i < steps->count; i++) {
+        const struct step *step = &steps->all[i];
+        const struct place slot = slot_of(stage_of(all, step, false), i, name);
+        const int fd = side_open(slot.directory, slot.name, O_RDONLY, false);
+        const int error = fd >= 0 && how(fd) == 0 ? 0 : errno;
+        (void)close(fd);
+        if (error != 0 && (fd >= 0 || !side_is_missing(error))) {
+            return fail(all->side, step, "write", error, reterr);
+        }
+    }
+    return ST_OK;
+}
+
+/* All files are written back before any is synced, so that the filesystem
+ * commits its journal only once. */
+static enum status sync_stages(struct stages *all, const struct steps *steps,
+                               struct fault *reterr)
+{
+    const bool are_many = steps->count > FSYNCS_MAX;
+    enum status st = ST_OK;
+    if (!are_many) {
+        st = sync_slots(all, steps, start_writeback, reterr);
+        st = st == ST_OK ? sync_slots(all, steps, fsync, reterr) : st;
+    }
+    for (size_t i = 0; i < SHARE_ROOTS_MAX && st == ST_OK; i++) {
+        if ((all->roots >> i & 1) != 0 &&
+            (are_many ? syncfs : fsync)(all->fds[i]) != 0) {
+            st = fault_sys(reterr, errno, "cannot sync the files for %s",
+                           side_root(all->side, i));
+        }
+    }
+    return st;
+}
+
 /* A missing directory above a root gets the owners of the one in which it is
- * made. For example, a user must be able to write in their new ~/.ssh. A
- * failure shows when the stage is created. */
+ * made. For example, a user must be able to write in their new ~/.ssh. That
+ * user could put a link on the way, so this cannot use file_make_parents(),
+ * which follows links. A failure shows when the stage is created. */
 static void make_parents(const char *root)
 {
     const char *at = root + 1;
@@ -289,8 +360,7 @@ static void make_parents(const char *root)
 }
 
 /* BIND ignores a file with an old time. All get the same one, so that no table
- * is older than the text from which it was made. All are written before any is
- * synced, so that the filesystem commits its journal only once. */
+ * is older than the text from which it was made. */
 enum status stage_prepare(const struct side *s, struct steps *steps,
                           struct fault *reterr)
 {
@@ -304,27 +374,13 @@ enum status stage_prepare(const struct side *s, struct steps *steps,
         }
         const int stage = stage_of(&all, step, true);
         const int error =
-            stage >= 0 ? fill_slot(s, step, slot_of(stage, i, name), &now)
+            stage >= 0 ? fill_slot(&all, step, slot_of(stage, i, name), &now)
                        : errno;
         if (error != 0) {
             return fail(s, step, "write", error, reterr);
         }
     }
-    for (size_t i = 0; i < steps->count && !s->is_source; i++) {
-        const struct step *step = &steps->all[i];
-        const int error =
-            sync_slot(slot_of(stage_of(&all, step, false), i, name));
-        if (error != 0) {
-            return fail(s, step, "write", error, reterr);
-        }
-    }
-    for (size_t i = 0; i < SHARE_ROOTS_MAX && !s->is_source; i++) {
-        if ((all.roots >> i & 1) != 0 && fsync(all.fds[i]) != 0) {
-            return fault_sys(reterr, errno, "cannot sync the files for %s",
-                             side_root(s, i));
-        }
-    }
-    return ST_OK;
+    return s->is_source ? ST_OK : sync_stages(&all, steps, reterr);
 }
 
 /* --- applying, and taking back --- */
@@ -384,9 +440,8 @@ static int protect(const struct installer_step *s,
         return EAGAIN;
     }
     if (error == 0) {
-        error = side_choose_access(c->side, c->step->key, from, to,
-                                   c->side->is_source ? -1 : r.fd, -1, &arena,
-                                   &access);
+        error = side_access_replacing(c->side->is_source ? -1 : r.fd, from, to,
+                                      &arena, &access);
     }
     return error == 0 ? side_give_access(r.fd, &access) : error;
 }
@@ -407,7 +462,8 @@ static int run_step(struct stages *all, const struct steps *steps, size_t i,
                     const struct timespec times[2])
 {
     const struct step *step = &steps->all[i];
-    scoped_place at = side_place(all->side, step->key);
+    const struct place at =
+        side_cursor_place(&all->cursor, all->side, step->key);
     struct installer_step s = {.action = action_of(step),
                                .is_directory =
                                    step->from.kind == ENTRY_DIRECTORY ||
@@ -464,13 +520,6 @@ enum status stage_reverse(const struct side *s, const struct steps *steps,
         }
     }
     return ST_OK;
-}
-
-static bool have_same_directory(const char *one, const char *other)
-{
-    const size_t size = (size_t)(safe_path_last(one) - one);
-    return size > 0 && size == (size_t)(safe_path_last(other) - other) &&
-           memcmp(one, other, size) == 0;
 }
 
 enum status stage_sync(const struct side *s, const struct steps *steps,

@@ -15,7 +15,8 @@
 enum status stage_keep_copies(const struct side *s, const struct steps *steps,
                               const char *directory,
                               struct fault *reterr) MUST_USE;
-/* Fills the slots, and changes no shared path. It sets the masks of new paths. */
+/* Fills the slots, and changes no shared path. It sets the masks of new paths.
+ */
 enum status stage_prepare(const struct side *s, struct steps *steps,
                           struct fault *reterr) MUST_USE;
 /* Sets each step's result. After a failure, the earlier steps stay done. */

@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <stdio.h>
 #include <sys/inotify.h>
 #include <sys/statvfs.h>
@@ -20,8 +21,10 @@
 
 #define QUIET_NS    (300 * MS_NS) /* merges the steps of a save */
 #define POSTPONE_NS (2 * SECOND_NS)
-/* A second change within the clock's resolution leaves the times alone. */
-#define RACY_NS        (2 * SECOND_NS)
+/* The resolution of files' times: on some filesystems, and on the others. */
+#define COARSE_TIME_NS (2 * SECOND_NS)
+#define FINE_TIME_NS   (20 * MS_NS)
+#define FRESH_NS       SECOND_NS /* see is_fresh() */
 #define REPEATS_MIN    2
 #define REPEAT_NS      (60 * SECOND_NS)
 #define CLOCK_TRUST_NS (60 * SECOND_NS) /* an older ctime may be wrong */
@@ -70,10 +73,12 @@ void local_scan_move_root(struct local_scan *s, size_t root, const char *path)
         }
     }
     *local = path;
+    local_scan_expire(s);
 }
 
 static void schedule(struct local_scan *s, int64_t now_ns)
 {
+    local_scan_expire(s);
     s->first_event_ns = s->due_ns == 0 ? now_ns : s->first_event_ns;
     const int64_t last_ns = s->first_event_ns + POSTPONE_NS;
     s->due_ns = now_ns + QUIET_NS < last_ns ? now_ns + QUIET_NS : last_ns;
@@ -82,11 +87,25 @@ static void schedule(struct local_scan *s, int64_t now_ns)
 void local_scan_take_mounts(struct local_scan *s)
 {
     if (mount_watch_has_news(&s->mounts, s->side.ledger)) {
+        local_scan_distrust(s); /* see is_current() */
         schedule(s, job_now_ns());
     }
 }
 
-static bool matters(const struct local_scan *s, const struct inotify_event *e)
+/* An overflow of the queue has the number -1, and concerns every watch. */
+static uint64_t watch_bit(int number)
+{
+    return number >= 0 ? UINT64_C(1) << number % 64 : UINT64_MAX;
+}
+
+enum event_kind {
+    EVENT_IRRELEVANT,
+    EVENT_OF_ENTRY, /* a name in one of the share's directories */
+    EVENT_OTHER     /* such as a request, or an overflow of the queue */
+};
+
+static enum event_kind kind_of(const struct local_scan *s,
+                               const struct inotify_event *e)
 {
     scoped_buf key = {0};
     bool is_outer = false, is_named = false;
@@ -98,14 +117,20 @@ static bool matters(const struct local_scan *s, const struct inotify_event *e)
     }
     if (is_outer || e->len == 0) {
         const bool has_moved = (e->mask & IN_MOVE_SELF) != 0;
-        return is_outer ? is_named || has_moved : (e->mask & IN_IGNORED) == 0;
+        const bool matters =
+            is_outer ? is_named || has_moved : (e->mask & IN_IGNORED) == 0;
+        return matters ? EVENT_OTHER : EVENT_IRRELEVANT;
     }
     buf_printf(&key, "A//%s", e->name); /* it matches only by its last name */
-    return !ignore_is_scratch(e->name) &&
-           !ignore_matches(s->side.ledger, buf_text(&key));
+    const bool is_ignored = ignore_is_scratch(e->name) ||
+                            ignore_matches(s->side.ledger, buf_text(&key));
+    return is_ignored ? EVENT_IRRELEVANT : EVENT_OF_ENTRY;
 }
 
-void local_scan_take_events(struct local_scan *s)
+/* Returns false if there were none. A scan that follows at once will find the
+ * changed entries, so they need no further one. Other events still need a
+ * round. */
+static bool take_events(struct local_scan *s, bool precedes_scan)
 {
     static union {
         struct inotify_event aligned;
@@ -115,11 +140,48 @@ void local_scan_take_events(struct local_scan *s)
     const ssize_t size = read(s->events, events.bytes, sizeof events.bytes);
     for (ssize_t at = 0; at < size;) {
         const struct inotify_event *e = (const void *)(events.bytes + at);
-        if (matters(s, e)) {
+        const enum event_kind kind = kind_of(s, e);
+        if ((e->mask & (IN_CREATE | IN_DELETE | IN_MOVE | IN_Q_OVERFLOW)) !=
+            0) {
+            s->renaming_watches |= watch_bit(e->wd);
+        }
+        if (kind != EVENT_IRRELEVANT && precedes_scan) {
+            local_scan_expire(s);
+            s->has_absorbed_events = true;
+            s->has_deferred_event |= kind == EVENT_OTHER;
+        } else if (kind != EVENT_IRRELEVANT) {
             schedule(s, now_ns);
         }
         at += (ssize_t)(sizeof *e + e->len);
     }
+    return size > 0;
+}
+
+void local_scan_take_events(struct local_scan *s)
+{
+    if (s->has_deferred_event) {
+        s->has_deferred_event = false;
+        schedule(s, job_now_ns());
+    }
+    (void)take_events(s, false);
+}
+
+static void take_news_before_scan(struct local_scan *s)
+{
+    enum { READS_MAX = 16 }; /* so a busy writer cannot hold the scan up */
+    struct pollfd mounts = {.fd = s->mounts.fd, .events = POLLPRI};
+    if (poll(&mounts, 1, 0) > 0) {
+        local_scan_take_mounts(s);
+    }
+    s->due_ns = 0;
+    s->has_absorbed_events = false;
+    for (int i = 0; i < READS_MAX; i++) {
+        if (!take_events(s, true)) {
+            return;
+        }
+    }
+    s->renaming_watches = UINT64_MAX;
+    local_scan_expire(s);
 }
 
 /* --- files that the service keeps rewriting --- */
@@ -266,6 +328,15 @@ static unsigned writers_of(const struct local_scan *s, struct share_path *p,
     return is_in_new_directory ? parent->own.writers : WRITER_UNSEEN;
 }
 
+/* A second change within the resolution of its times leaves them alone. The
+ * kernel takes them from the coarse clock. */
+static bool has_old_time(const struct local_scan *s, const struct stat *file)
+{
+    const bool is_fine = file->st_ctim.tv_nsec != 0;
+    return s->reading_ns - changed_ns_of(file) >=
+           (is_fine ? FINE_TIME_NS : COARSE_TIME_NS);
+}
+
 static void update(struct local_scan *s, struct share_path *p,
                    const struct reading *r)
 {
@@ -289,7 +360,7 @@ static void update(struct local_scan *s, struct share_path *p,
         note_change(s, p, now, changed_ns);
     }
     const bool is_settled =
-        !r->is_open && clock_ns(CLOCK_REALTIME) - changed_ns >= RACY_NS;
+        !r->is_open && S_ISREG(r->stat.st_mode) && has_old_time(s, &r->stat);
     note_cut(s, p, now, changed_ns);
     /* A rewrite with the same contents can be lost too. */
     p->needs_sync |=
@@ -303,25 +374,34 @@ static void update(struct local_scan *s, struct share_path *p,
     p->is_subvolume = r->is_subvolume;
     p->local_obstacle = r->obstacle;
     p->scanned.inode = is_settled ? r->stat.st_ino : 0;
+    p->scanned.is_present = r->stat.st_mode != 0 || r->is_foreign;
     p->scanned.scan = s->scans;
 }
 
 /* A writer may have opened the file without changing it yet, which matters only
  * before it is published or replaced. An edit through another hard link raises
- * no event in this directory. */
-static bool is_current(const struct share_path *p, const struct stat *file)
+ * no event in this directory.
+ *
+ * Unlike side_look(), this would enter a mount point. But the path was none
+ * when it was read, and a new mount makes the share read all paths again. */
+static bool is_current(const struct share_path *p, struct place at)
 {
-    return S_ISREG(file->st_mode) && file->st_nlink == 1 &&
-           p->scanned.inode == file->st_ino &&
-           p->changed_ns == changed_ns_of(file) &&
-           (entry_equal(&p->local, &p->shared) ||
-            (p->state == PATH_STUCK && p->obstacle == OBSTACLE_SIZE));
+    struct stat file;
+    const bool needs_reading =
+        !entry_equal(&p->local, &p->shared) &&
+        !(p->state == PATH_STUCK && p->obstacle == OBSTACLE_SIZE);
+    return p->scanned.inode != 0 && !needs_reading &&
+           fstatat(at.directory, at.name, &file,
+                   AT_SYMLINK_NOFOLLOW | AT_NO_AUTOMOUNT) == 0 &&
+           S_ISREG(file.st_mode) && file.st_nlink == 1 &&
+           p->scanned.inode == file.st_ino &&
+           p->changed_ns == changed_ns_of(&file);
 }
 
 struct walk {
     struct local_scan *scan;
     uint64_t identities[SHARE_ROOTS_MAX];
-    struct buf key; /* after a failure, of the path that has caused it */
+    const struct share_path *path; /* after a failure, its cause */
     bool cannot_watch;
 };
 
@@ -333,35 +413,95 @@ static void watch_authors(const struct walk *w, int directory)
     }
 }
 
+/* Whether the directory still has the names with which it was last listed. Its
+ * ctime and inotify must agree on that. */
+static bool has_same_names(const struct walk *w, const struct share_path *p,
+                           const struct stat *directory)
+{
+    return w->scan->events >= 0 && p->scanned.inode == directory->st_ino &&
+           p->changed_ns == changed_ns_of(directory) &&
+           (w->scan->renaming_watches & watch_bit(p->scanned.watch)) == 0;
+}
+
 /* The next functions return 0 or an errno. */
-static int visit(struct walk *w, struct place at, int depth);
+static int visit(struct walk *w, struct share_path *p, struct place at,
+                 int depth);
 
 /* NOLINTNEXTLINE(misc-no-recursion): SHARE_DEPTH_MAX limits it */
-static int visit_entries(struct walk *w, int fd, int depth)
+static int visit_entries(struct walk *w, const struct share_path *p, int fd,
+                         int depth)
 {
+    struct ledger *l = w->scan->side.ledger;
     scoped_dir dir = dir_of(fd);
-    const size_t size = w->key.size;
-    watch_authors(w, fd);
+    scoped_buf key = {0};
+    buf_printf(&key, "%s/", p->key);
     dir_each (name, &dir) {
-        buf_printf(&w->key, "/%s", name);
+        key.size = p->node.key.size + 1;
+        buf_puts(&key, name);
         const bool is_own =
-            ignore_is_scratch(name) ||
-            ignore_matches(w->scan->side.ledger, buf_text(&w->key));
-        const int error =
-            is_own ? 0 : visit(w, (struct place){dir.fd, name}, depth + 1);
+            ignore_is_scratch(name) || ignore_matches(l, buf_text(&key));
+        const int error = is_own
+                              ? 0
+                              : visit(w, ledger_get(l, buf_text(&key)),
+                                      (struct place){dir.fd, name}, depth + 1);
         if (error != 0) {
             return error;
         }
-        w->key.size = size;
     }
+    w->path = p;
     return dir.error == ENOENT ? 0 : dir.error;
 }
 
 /* NOLINTNEXTLINE(misc-no-recursion): SHARE_DEPTH_MAX limits it */
-static int visit(struct walk *w, struct place at, int depth)
+static int visit_known_entries(struct walk *w, const struct share_path *p,
+                               int fd, int depth)
+{
+    const struct ledger *l = w->scan->side.ledger;
+    struct share_path *below = NULL;
+    int error = 0;
+    while (error == 0 &&
+           (below = ledger_next_below(l, p->key, below)) != NULL) {
+        const char *name = below->key + p->node.key.size + 1;
+        if (strchr(name, '/') == NULL && below->scanned.is_present) {
+            error = visit(w, below, (struct place){fd, name}, depth + 1);
+        }
+    }
+    return error;
+}
+
+/* Takes in what `r` has read, and goes on with the entries. */
+/* NOLINTNEXTLINE(misc-no-recursion): SHARE_DEPTH_MAX limits it */
+static int visit_directory(struct walk *w, struct share_path *p,
+                           struct reading *r, int depth)
 {
     struct local_scan *s = w->scan;
-    struct share_path *p = ledger_get(s->side.ledger, buf_text(&w->key));
+    const bool is_known = has_same_names(w, p, &r->stat);
+    const bool is_settled = has_old_time(s, &r->stat);
+    const int fd = r->fd;
+    update(s, p, r);
+    p->scanned.watch = watch(s, fd);
+    if (p->scanned.watch < 0) {
+        w->cannot_watch = true;
+        return errno;
+    }
+    watch_authors(w, fd);
+    r->fd = is_known ? fd : -1; /* the listing closes it */
+    const int error = is_known ? visit_known_entries(w, p, fd, depth)
+                               : visit_entries(w, p, fd, depth);
+    p->scanned.inode = error == 0 && is_settled ? r->stat.st_ino : 0;
+    return error;
+}
+
+/* NOLINTNEXTLINE(misc-no-recursion): SHARE_DEPTH_MAX limits it */
+static int visit(struct walk *w, struct share_path *p, struct place at,
+                 int depth)
+{
+    struct local_scan *s = w->scan;
+    w->path = p;
+    if (depth > 0 && is_current(p, at)) {
+        p->scanned.scan = s->scans;
+        return 0;
+    }
     scoped_reading r = {.fd = -1};
     const enum obstacle obstacle = obstacle_of_key(p->key);
     if (obstacle != OBSTACLE_NONE) {
@@ -372,54 +512,47 @@ static int visit(struct walk *w, struct place at, int depth)
     int error = EAGAIN;
     for (int i = 0; i < ATTEMPTS_MAX && error == EAGAIN; i++) {
         reading_close(&r);
+        s->reading_ns = clock_ns(CLOCK_REALTIME_COARSE);
         error = side_look(at, depth == 0, &r);
-        if (error == 0 && depth > 0 && is_current(p, &r.stat)) {
-            p->scanned.scan = s->scans;
-            return 0;
-        }
         r.is_foreign |= s->side.is_plain && S_ISLNK(r.stat.st_mode);
         error = error == 0 ? side_read(&s->side, at, depth == 0, &r) : error;
     }
     if (error != 0) {
         return error;
     }
-    update(s, p, &r);
     if (depth == 0) {
         const size_t root = key_root(p->key);
         w->identities[root] =
             root_identity(side_root(&s->side, root), at, r.fd);
     }
-    const bool is_directory = r.entry.kind == ENTRY_DIRECTORY;
-    if (r.fd >= 0 && (is_directory || r.stat.st_nlink > 1) &&
-        watch(s, r.fd) < 0) {
-        w->cannot_watch = true;
-        return errno;
+    if (r.entry.kind == ENTRY_DIRECTORY) {
+        return visit_directory(w, p, &r, depth);
     }
-    const int fd = r.fd;
-    r.fd = is_directory ? -1 : fd;
-    return is_directory ? visit_entries(w, fd, depth) : 0;
+    update(s, p, &r);
+    w->cannot_watch = r.fd >= 0 && r.stat.st_nlink > 1 && watch(s, r.fd) < 0;
+    return w->cannot_watch ? errno : 0;
 }
 
 static int visit_root(struct walk *w, size_t root)
 {
     struct local_scan *s = w->scan;
-    buf_clear(&w->key);
-    buf_append_byte(&w->key, (uint8_t)('A' + root));
-    scoped_place at = side_place(&s->side, buf_text(&w->key));
+    struct share_path *top = ledger_root(s->side.ledger, root);
+    scoped_place at = side_place(&s->side, top->key);
+    w->path = top;
     if (at.directory < 0) {
         const int error = errno;
         w->identities[root] = root_identity(side_root(&s->side, root), at, -1);
         return side_is_missing(error) ? 0 : error;
     }
     add_outer(s, at.directory, at.name);
-    const int error = visit(w, at, 0);
-    if (ledger_root(s->side.ledger, root)->local.kind == ENTRY_FILE) {
+    const int error = visit(w, top, at, 0);
+    if (top->local.kind == ENTRY_FILE) {
         watch_authors(w, at.directory);
     }
     return error;
 }
 
-enum status local_scan(struct local_scan *s, struct fault *reterr)
+static enum status walk_roots(struct local_scan *s, struct fault *reterr)
 {
     struct ledger *l = s->side.ledger;
     struct walk w = {.scan = s};
@@ -427,14 +560,12 @@ enum status local_scan(struct local_scan *s, struct fault *reterr)
     int error = 0;
     const uint64_t period = authors_begin_period();
     s->scans++;
-    s->due_ns = 0;
     note_full_disks(s);
     for (size_t i = 0; i < l->roots_count && error == 0; i++) {
         error = visit_root(&w, i);
     }
-    ledger_put_path(l, buf_text(&w.key), false, &path);
-    buf_fini(&w.key);
     if (error != 0) {
+        ledger_put_path(l, w.path->key, false, &path);
         return w.cannot_watch
                    ? fault_set(reterr, ST_IO,
                                "cannot watch %s: raise "
@@ -448,17 +579,55 @@ enum status local_scan(struct local_scan *s, struct fault *reterr)
         if (p->scanned.scan != s->scans) {
             update(s, p, &(struct reading){0});
         }
-        p->hold = hold_of(s, p);
     }
     for (size_t i = 0; i < l->roots_count; i++) {
         ledger_root(l, i)->identity.found = w.identities[i];
     }
     s->period = period;
+    s->renaming_watches = 0;
     return ST_OK;
+}
+
+/* Rounds follow each other at once, and need not repeat a walk if inotify has
+ * reported nothing since. It misses some edits, such as one through a new hard
+ * link. So it is trusted only for a moment, and not across a trial. */
+static bool is_fresh(const struct local_scan *s)
+{
+    return s->events >= 0 && job_now_ns() < s->fresh_ns;
+}
+
+enum status local_scan(struct local_scan *s, struct fault *reterr)
+{
+    if (s->events >= 0) {
+        take_news_before_scan(s);
+    }
+    if (!is_fresh(s)) {
+        const int64_t began_ns = job_now_ns();
+        const enum status st = walk_roots(s, reterr);
+        if (st != ST_OK) {
+            return st;
+        }
+        s->fresh_ns = began_ns + FRESH_NS;
+    }
+    bool has_writer = false;
+    ledger_each(p, s->side.ledger)
+    {
+        p->hold = hold_of(s, p);
+        has_writer |= p->is_open;
+    }
+    /* The kernel reports a close a moment before the file loses its writer. */
+    s->has_deferred_event |= has_writer && s->has_absorbed_events;
+    return ST_OK;
+}
+
+void local_scan_expire(struct local_scan *s)
+{
+    s->fresh_ns = 0;
 }
 
 void local_scan_distrust(struct local_scan *s)
 {
+    local_scan_expire(s);
     ledger_each(p, s->side.ledger)
     {
         p->scanned.inode = 0;

@@ -29,15 +29,28 @@ struct local_scan {
     struct reload_loop loop; /* of all suspect files */
     /* When each root's disk was last seen to be full, by the wall clock. */
     int64_t full_ns[SHARE_ROOTS_MAX];
+    int64_t fresh_ns;   /* until then, the last walk stands for a new one */
+    int64_t reading_ns; /* the files' clock, before the last one was read */
+    bool has_absorbed_events; /* the last scan has, when it began */
+    /* A scan has read an event that still needs a round, such as a request.
+     * `events` is not readable, but call local_scan_take_events(). */
+    bool has_deferred_event;
+    /* A bit for each watch that has reported a new or removed name since the
+     * last walk. Several watches share one. */
+    uint64_t renaming_watches;
     uint64_t scans;
     uint64_t
         period; /* of authors.h, in which the last whole scan began, or 0 */
 };
 
-/* It reads only the files whose times have changed. */
+/* It reads only the files whose times have changed. Right after another scan,
+ * it does nothing unless inotify has reported a change. */
 enum status local_scan(struct local_scan *s, struct fault *reterr) MUST_USE;
 /* Logs the first cause for which it cannot see who writes. */
 void local_scan_note_blindness(struct local_scan *s, const char *cause);
+/* Makes the next scan look at every path, even if inotify has reported nothing.
+ */
+void local_scan_expire(struct local_scan *s);
 /* Makes the next scan read every file. */
 void local_scan_distrust(struct local_scan *s);
 

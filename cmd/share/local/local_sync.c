@@ -4,11 +4,6 @@
 #include <fcntl.h>
 #include <unistd.h>
 
-/* Each fsync() can cost a commit of the filesystem's journal. For more paths of
- * a root, as in a first scan, one syncfs() is cheaper, although it also waits
- * for other programs' data. */
-#define FSYNCS_MAX 100
-
 /* Returns 0 or an errno. The next scan notices a path that has gone meanwhile.
  * EINVAL is from a filesystem that cannot sync, such as a read-only image. */
 static int sync_name(int directory, const char *name, bool is_root,

@@ -27,16 +27,18 @@ static uint64_t loaded_hash(const struct ledger *l, const struct share_path *p,
 
 uint64_t neighbors_stamp(const struct ledger *l)
 {
-    uint64_t stamp = 0;
+    scoped_buf all = {0};
     for (size_t i = 0; i < l->roots_count; i++) {
-        stamp += hash_of(bytes_of(l->roots[i].local));
+        write_sized(&all, bytes_of(l->roots[i].local));
     }
     ledger_each(p, l)
     {
-        scoped_buf path = {0};
-        stamp += loaded_hash(l, p, &path);
+        if (entry_has_contents(&p->loaded)) {
+            write_sized(&all, p->node.key);
+            entry_write(&all, &p->loaded);
+        }
     }
-    return stamp;
+    return hash_of(buf_bytes(&all));
 }
 
 static void search_ledger(struct search *s, const struct ledger *l)

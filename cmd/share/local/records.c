@@ -141,7 +141,8 @@ enum status records_save(struct records *r, const struct ledger *l,
 {
     scoped_buf data = {0}, serial = {0};
     ledger_encode(l, &data);
-    const uint64_t hash = hash_of(buf_bytes(&data));
+    const uint64_t hash =
+        get_u64(data.data + data.size - sizeof hash); /* the seal */
     if (hash == r->saved) {
         return ST_OK;
     }

@@ -9,6 +9,7 @@
 #ifndef CMD_SHARE_OWNERS_OWNERS_H
 #define CMD_SHARE_OWNERS_OWNERS_H
 
+#include "cmd/share/rules/ledger.h"
 #include "lib/base/arena.h"
 #include "lib/base/omap.h"
 #include "lib/kv/accounts.h"
@@ -62,14 +63,16 @@ void owners_record_decode(struct bytes data, struct owners_record *to);
 
 /* Appends at most one line for each code: "CODE\tPROBLEM\tREMEDY\n". `name` is
  * what follows `keelfs share`, and `expected` is what the share was last known
- * to use.
+ * to use. `known` has `source` as its first root, and saves requests; it may be
+ * NULL.
  *
  * Returns false if a part of the share could not be read, as in an outage, or
  * if `stop_fd` has become readable; it may be -1. The findings may then be
  * incomplete. */
 bool owners_check(const char *name, const char *source,
                   const struct owners_record *local, enum share_owners expected,
-                  int stop_fd, struct buf *findings);
+                  const struct ledger *known, int stop_fd,
+                  struct buf *findings);
 
 struct owners_finding {
     const char *code, *problem, *remedy;

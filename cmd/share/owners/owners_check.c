@@ -53,7 +53,7 @@ static void names_fini(struct names *n)
 /* --- the record --- */
 
 /* An account's name, or a file's path. An ID without a name is its number. */
-struct entry {
+struct recorded {
     struct omap_node node;
     const char *owner[ACCOUNT_KINDS]; /* of a file */
 };
@@ -65,15 +65,15 @@ struct recorder {
     size_t count;
 };
 
-static struct entry *find(const struct omap *entries, const char *key)
+static struct recorded *find(const struct omap *entries, const char *key)
 {
-    return (struct entry *)omap_find(entries, bytes_of(key));
+    return (struct recorded *)omap_find(entries, bytes_of(key));
 }
 
-static struct entry *add(struct arena *arena, struct omap *entries,
-                         const char *key)
+static struct recorded *add(struct arena *arena, struct omap *entries,
+                            const char *key)
 {
-    struct entry *e = find(entries, key);
+    struct recorded *e = find(entries, key);
     if (e == NULL) {
         e = arena_get_zeroed(arena, sizeof *e);
         e->node.key = bytes_of(arena_text(arena, bytes_of(key)));
@@ -86,11 +86,11 @@ static int record_file(struct owners_walk *w, const struct owned_file *f)
 {
     struct recorder *r = container_of(w, struct recorder, walk);
     struct owners_record *to = r->record;
-    struct entry *file = is_private_to(f, ACCOUNT_USER)
-                             ? add(&to->arena, &to->private_files, f->path)
-                             : NULL;
+    struct recorded *file = is_private_to(f, ACCOUNT_USER)
+                                ? add(&to->arena, &to->private_files, f->path)
+                                : NULL;
     for (enum account_kind kind = 0; kind < ACCOUNT_KINDS; kind++) {
-        const struct entry *account =
+        const struct recorded *account =
             add(&to->arena, &to->accounts[kind], name_of(&r->names, f, kind));
         if (file != NULL) {
             file->owner[kind] = (const char *)account->node.key.data;
@@ -123,7 +123,7 @@ void owners_record_encode(const struct owners_record *r, struct buf *to)
         for (const struct omap_node *n =
                  omap_first(is_file ? &r->private_files : &r->accounts[kind]);
              n != NULL; n = omap_next(n)) {
-            const struct entry *e = (const struct entry *)n;
+            const struct recorded *e = (const struct recorded *)n;
             write_u8(to, (uint8_t)kind);
             write_sized(to, n->key);
             if (is_file) {
@@ -139,7 +139,7 @@ void owners_record_decode(struct bytes data, struct owners_record *to)
     for (struct reader r = reader_of(data); reader_ok(&r) && r.left.size > 0;) {
         const uint8_t kind = read_u8(&r);
         const bool is_file = kind >= ACCOUNT_KINDS;
-        struct entry *e =
+        struct recorded *e =
             add(&to->arena, is_file ? &to->private_files : &to->accounts[kind],
                 arena_text(&to->arena, read_sized(&r)));
         if (is_file) {
@@ -174,6 +174,7 @@ struct check {
     const struct owners_record *local;
     struct accounts accounts;
     struct names names;
+    const struct ledger *known;
     struct pollfd stop;
     size_t position;
     struct finding found[FINDING_KINDS];
@@ -257,7 +258,7 @@ static void add_missing(struct check *c, const struct owned_file *f,
 static void check_private(struct check *c, const struct owned_file *f,
                           enum account_kind kind)
 {
-    const struct entry *local = find(&c->local->private_files, f->path);
+    const struct recorded *local = find(&c->local->private_files, f->path);
     const uint32_t id = f->shown[kind];
     const char *name = name_of(&c->names, f, kind);
     const bool is_known = find(&c->local->accounts[kind], name) != NULL;
@@ -316,6 +317,21 @@ static void check_stored(struct check *c, const struct owned_file *f,
     }
 }
 
+/* Only for root's files is it certain how their owners are stored. */
+static bool recall_file(struct owners_walk *w, const char *path,
+                        struct stat *ret)
+{
+    const struct check *c = container_of(w, struct check, walk);
+    scoped_buf key = {0};
+    buf_printf(&key, "A/%s", path);
+    const struct share_path *p =
+        (void *)omap_find(&c->known->paths, buf_bytes(&key));
+    const bool is_roots = p != NULL && p->shared.kind == ENTRY_FILE &&
+                          p->shared.uid == 0 && p->shared.gid == 0;
+    *ret = (struct stat){.st_mode = is_roots ? S_IFREG | p->shared.mode : 0};
+    return is_roots;
+}
+
 static int check_file(struct owners_walk *w, const struct owned_file *f)
 {
     struct check *c = container_of(w, struct check, walk);
@@ -361,9 +377,12 @@ static void put_findings(struct check *c, struct buf *to)
 
 bool owners_check(const char *name, const char *source,
                   const struct owners_record *local, enum share_owners expected,
-                  int stop_fd, struct buf *findings)
+                  const struct ledger *known, int stop_fd, struct buf *findings)
 {
-    struct check c = {.walk = {.top = source, .visit = check_file},
+    struct check c = {.walk = {.top = source,
+                               .visit = check_file,
+                               .recall = known != NULL ? recall_file : NULL},
+                      .known = known,
                       .local = local,
                       .stop = {.fd = stop_fd, .events = POLLIN}};
     if (!owners_read(source, &c.uses)) {

@@ -10,6 +10,7 @@
 #include <sys/xattr.h>
 #include <unistd.h>
 
+#include "cmd/common/installer.h"
 #include "lib/base/quote.h"
 #include "lib/base/safe_path.h"
 #include "lib/base/text.h"
@@ -24,6 +25,26 @@ static int visit(struct owners_walk *w, int fd, dev_t device, int depth);
 static bool has_vanished(int error)
 {
     return error == ENOENT || error == ESTALE;
+}
+
+/* NOLINTNEXTLINE(misc-no-recursion): DEPTH_MAX limits it */
+static int visit_entry(struct owners_walk *w, struct place at, dev_t device,
+                       int depth)
+{
+    struct owned_file known = {.path = buf_text(&w->path), .fd = -1};
+    if (w->recall != NULL && w->recall(w, known.path, &known.attr)) {
+        known.shown[ACCOUNT_USER] = known.attr.st_uid;
+        known.shown[ACCOUNT_GROUP] = known.attr.st_gid;
+        return w->visit(w, &known);
+    }
+    const int fd =
+        openat(at.directory, at.name, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+    if (fd < 0) {
+        return errno;
+    }
+    const int error = visit(w, fd, device, depth);
+    (void)close(fd);
+    return error;
 }
 
 /* NOLINTNEXTLINE(misc-no-recursion): DEPTH_MAX limits it */
@@ -42,12 +63,8 @@ static int visit_entries(struct owners_walk *w, DIR *directory, dev_t device,
             continue;
         }
         buf_printf(&w->path, "%s%s", size > 0 ? "/" : "", name);
-        const int fd =
-            openat(dirfd(directory), name, O_PATH | O_NOFOLLOW | O_CLOEXEC);
-        const int error = fd >= 0 ? visit(w, fd, device, depth + 1) : errno;
-        if (fd >= 0) {
-            (void)close(fd);
-        }
+        const int error = visit_entry(w, (struct place){dirfd(directory), name},
+                                      device, depth + 1);
         if (error != 0 && !has_vanished(error)) {
             return error;
         }

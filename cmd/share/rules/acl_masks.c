@@ -53,6 +53,10 @@ void masks_follow_local(struct ledger *l)
     ledger_each(p, l)
     {
         const uint16_t local = p->local.acl_mask;
+        if (local == 0 && p->base.acl_mask == 0 && p->shared.acl_mask == 0 &&
+            p->loaded.acl_mask == 0) {
+            continue;
+        }
         const bool has_base =
             p->base.kind == p->local.kind && p->base.acl_mask != 0;
         const uint16_t usual = has_base ? p->base.acl_mask : local;

@@ -49,30 +49,49 @@ void ledger_put_path(const struct ledger *l, const char *key, bool is_source,
                      struct buf *to)
 {
     const struct share_root *root = &l->roots[key_root(key)];
-    buf_printf(to, "%s%s", is_source ? root->source : root->local, key + 1);
+    buf_puts(to, is_source ? root->source : root->local);
+    buf_puts(to, key + 1);
 }
 
 /* --- the records --- */
 
+/* Makes the two follow each other. NULL stands for an end of the list. */
+static void link_paths(struct ledger *l, struct share_path *one,
+                       struct share_path *next)
+{
+    *(one != NULL ? &one->next : &l->first) = next;
+    *(next != NULL ? &next->previous : &l->last) = one;
+}
+
+static void drop(struct ledger *l, struct share_path *p)
+{
+    link_paths(l, p->previous, p->next);
+    omap_remove(&l->paths, &p->node);
+    l->recent_parent = NULL;
+    free(p);
+}
+
 void ledger_fini(struct ledger *l)
 {
-    for (struct omap_node *n; (n = omap_first(&l->paths)) != NULL;) {
-        omap_remove(&l->paths, n);
-        free(n);
+    for (struct share_path *p = l->first, *next; p != NULL; p = next) {
+        next = p->next;
+        drop(l, p);
     }
     buf_fini(&l->ignore);
 }
 
 static struct share_path *get(struct ledger *l, struct bytes key)
 {
-    struct omap_node *node = omap_find(&l->paths, key);
-    if (node != NULL) {
-        return container_of(node, struct share_path, node);
+    struct share_path *next = (void *)omap_from(&l->paths, key);
+    if (next != NULL && bytes_equal(next->node.key, key)) {
+        return next;
     }
     struct share_path *p = xcalloc(1, sizeof *p + key.size + 1);
     memcpy(p->key, key.data, key.size);
     p->node.key = bytes_of(p->key);
     (void)omap_insert(&l->paths, &p->node);
+    link_paths(l, next != NULL ? next->previous : l->last, p);
+    link_paths(l, p, next);
     return p;
 }
 
@@ -90,22 +109,30 @@ struct share_path *ledger_root(struct ledger *l, size_t root)
 struct share_path *ledger_parent(struct ledger *l, const struct share_path *p)
 {
     const char *slash = strrchr(p->key, '/');
-    return slash != NULL ? get(l, (struct bytes){p->node.key.data,
-                                                 (size_t)(slash - p->key)})
-                         : NULL;
+    if (slash == NULL) {
+        return NULL;
+    }
+    const struct bytes key = {p->node.key.data, (size_t)(slash - p->key)};
+    if (l->recent_parent == NULL ||
+        !bytes_equal(l->recent_parent->node.key, key)) {
+        l->recent_parent = get(l, key);
+    }
+    return l->recent_parent;
 }
 
 struct share_path *ledger_next_below(const struct ledger *l, const char *key,
                                      const struct share_path *p)
 {
-    scoped_buf prefix = {0};
-    buf_printf(&prefix, "%s/", key);
-    struct omap_node *node = p != NULL
-                                 ? omap_next(&p->node)
-                                 : omap_from(&l->paths, buf_bytes(&prefix));
-    return node != NULL && bytes_starts_with(node->key, buf_bytes(&prefix))
-               ? container_of(node, struct share_path, node)
-               : NULL;
+    const size_t size = strlen(key);
+    struct share_path *next = p != NULL ? p->next : NULL;
+    if (p == NULL) {
+        scoped_buf prefix = {0};
+        buf_printf(&prefix, "%s/", key);
+        next = (void *)omap_from(&l->paths, buf_bytes(&prefix));
+    }
+    const bool is_below = next != NULL && strncmp(next->key, key, size) == 0 &&
+                          next->key[size] == '/';
+    return is_below ? next : NULL;
 }
 
 void ledger_agree(struct ledger *l, struct share_path *p, const struct entry *e)
@@ -134,17 +161,15 @@ void ledger_note_newest(struct ledger *l)
 
 void ledger_prune(struct ledger *l)
 {
-    for (struct omap_node *next = omap_first(&l->paths); next != NULL;) {
-        struct share_path *p = container_of(next, struct share_path, node);
-        next = omap_next(next);
+    for (struct share_path *p = l->first, *next; p != NULL; p = next) {
+        next = p->next;
         const uint32_t kinds =
             p->base.kind | p->loaded.kind | p->shared.kind | p->local.kind;
         if (kinds == ENTRY_NONE && !p->is_foreign &&
             p->shared_obstacle == OBSTACLE_NONE &&
             p->identity.followed == IDENTITY_NONE &&
             !pair_differs(&p->own.known)) {
-            omap_remove(&l->paths, &p->node);
-            free(p);
+            drop(l, p);
         }
     }
 }

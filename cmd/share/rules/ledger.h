@@ -60,8 +60,10 @@ enum package_change {
 
 /* What local_scan.c remembers about a file between its scans. */
 struct scanned_file {
-    uint64_t scan;  /* the last one that has found it */
-    uint64_t inode; /* 0 if it must be read again */
+    uint64_t scan;   /* the last one that has found it */
+    uint64_t inode;  /* 0 if it must be read or listed again */
+    bool is_present; /* in its directory */
+    int watch;       /* inotify's number for a directory */
     struct reload_loop loop;
     /* Whether the record of the whole share applies too: the file was just
      * created or removed, or has changed several times in a row. */
@@ -117,6 +119,7 @@ struct identity {
 
 struct share_path {
     struct omap_node node;
+    struct share_path *previous, *next; /* in the order of the keys */
 
     /* These fields are stored. */
     struct entry base;   /* the last version that both sides had */
@@ -149,8 +152,8 @@ struct share_path {
     bool is_foreign;    /* a mount point or a special file */
     bool is_open;       /* for writing */
     bool is_immutable;
-    bool is_subvolume;  /* of btrfs, below a root */
-    bool needs_sync;    /* a power cut may still damage that version */
+    bool is_subvolume; /* of btrfs, below a root */
+    bool needs_sync;   /* a power cut may still damage that version */
     enum file_hold hold;
     struct scanned_file scanned;
 
@@ -213,7 +216,10 @@ struct ledger {
     struct buf ignore; /* patterns, each with a NUL */
     uint64_t size_max; /* of a file in the cluster; 0 if it is unknown */
 
+    /* A round passes over the paths dozens of times, so they are in a list too,
+     * and the last result of ledger_parent() is kept for its other entries. */
     struct omap paths; /* of share_path, by key */
+    struct share_path *first, *last, *recent_parent;
 
     /* These fields are stored. */
     uint32_t joined;   /* a bit for each root that has a base */
@@ -234,8 +240,7 @@ struct ledger {
 
 void ledger_fini(struct ledger *l);
 #define ledger_each(p, l)                                                      \
-    for (struct share_path * (p) = (void *)omap_first(&(l)->paths);            \
-         (p) != NULL; (p) = (void *)omap_next(&(p)->node))
+    for (struct share_path * (p) = (l)->first; (p) != NULL; (p) = (p)->next)
 
 static inline size_t key_root(const char *key)
 {

@@ -99,7 +99,8 @@ static void write_extension(struct buf *to, const struct ledger *l)
     write_u8(&fields, (uint8_t)l->lost);
     ledger_each(p, l)
     {
-        if (p->identity.followed != IDENTITY_NONE || p->cut_ns != 0 || p->closure != 0) {
+        if (p->identity.followed != IDENTITY_NONE || p->cut_ns != 0 ||
+            p->closure != 0) {
             write_sized(&fields, p->node.key);
             write_varint(&fields, p->identity.followed);
             write_svarint(&fields, p->cut_ns);

@@ -222,13 +222,14 @@ bool entries_merge(const struct facts *f, struct merge_input in,
                           memcmp(shared->hash, base->hash, SHA256_SIZE) != 0 &&
                           memcmp(shared->hash, local->hash, SHA256_SIZE) != 0;
     *ret = has_local ? *local : *shared;
-    const bool is_merged = base->kind == local->kind && base->kind == shared->kind &&
-           (!has_both ||
-            (ret->kind == ENTRY_FILE && f->merge(f->arg, in, ret))) &&
-           merge_number(base->mode, local->mode, shared->mode, &ret->mode) &&
-           merge_number(base->uid, local->uid, shared->uid, &ret->uid) &&
-           merge_number(base->gid, local->gid, shared->gid, &ret->gid);
-    mask_set(ret, masks_merge(base->acl_mask, local->acl_mask, shared->acl_mask));
+    const bool is_merged =
+        base->kind == local->kind && base->kind == shared->kind &&
+        (!has_both || (ret->kind == ENTRY_FILE && f->merge(f->arg, in, ret))) &&
+        merge_number(base->mode, local->mode, shared->mode, &ret->mode) &&
+        merge_number(base->uid, local->uid, shared->uid, &ret->uid) &&
+        merge_number(base->gid, local->gid, shared->gid, &ret->gid);
+    mask_set(ret,
+             masks_merge(base->acl_mask, local->acl_mask, shared->acl_mask));
     return is_merged;
 }
 

@@ -19,7 +19,7 @@ struct step {
     struct entry from, to;
     bool keeps_copy;                /* of `from`, before anything is replaced */
     const struct versions *earlier; /* for a published file; may be NULL */
-    uint64_t closure; /* for a published path; see acl_masks.h */
+    uint64_t closure;               /* for a published path; see acl_masks.h */
     enum step_result result;
 };
 

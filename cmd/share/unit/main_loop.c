@@ -182,6 +182,7 @@ static void take_request(struct main_loop *loop)
     buf_puts(&loop->request_id, id + (*id != '\0'));
     r->refused_ns = 0;
     r->is_source_due = true;
+    local_scan_expire(&r->local);
     if (r->world.memory.request != REQUEST_NONE) {
         r->copies[0] = '\0';
         fields_set(&r->details, "copies", "");
@@ -305,6 +306,7 @@ static enum status check_before_seeding(struct runner *r, struct fault *reterr)
                          "the check has failed, so its files were not copied "
                          "to the cluster");
     }
+    local_scan_expire(&r->local);
     const enum status st = runner_read(r, reterr);
     return st == ST_OK && ledger_stamp(&r->world.ledger) != stamp
                ? fault_set(reterr, ST_INVALID,

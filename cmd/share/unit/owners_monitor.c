@@ -80,9 +80,10 @@ static bool check(const struct owners_monitor *m, const struct runner *r,
         s->owners[0] == '\0' ? m->was_marked : strcmp(s->owners, "names") == 0;
     struct owners_record local = {0};
     owners_monitor_recall(r, &local);
-    const bool is_whole = owners_check(
-        s->name, r->world.ledger.roots[0].source, &local,
-        expects_names ? OWNERS_NAMES : OWNERS_NUMBERS, r->local.events, ret);
+    const bool is_whole =
+        owners_check(s->name, r->world.ledger.roots[0].source, &local,
+                     expects_names ? OWNERS_NAMES : OWNERS_NUMBERS,
+                     &r->world.ledger, r->local.events, ret);
     owners_record_fini(&local);
     return is_whole;
 }

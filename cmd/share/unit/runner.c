@@ -176,6 +176,9 @@ bool runner_wait(struct runner *r, int64_t until_ns, bool wants_source)
         {.fd = r->local.events, .events = POLLIN},
         {.fd = wants_source ? r->source_events : -1, .events = POLLIN},
         {.fd = r->local.mounts.fd, .events = POLLPRI}};
+    if (r->local.has_deferred_event) {
+        local_scan_take_events(&r->local);
+    }
     for (bool is_first = true;; is_first = false) {
         beat(r);
         const int64_t now_ns = job_now_ns(), due_ns = r->local.due_ns;
@@ -441,6 +444,7 @@ static bool install(struct share_world *w, struct steps *steps)
 {
     struct runner *r = runner_of(w);
     struct fault why;
+    local_scan_expire(&r->local);
     if (!keep_copies(r, &r->local.side, steps) ||
         !succeeds(r, journal_install(&r->records, &r->local.side, steps, &why),
                   &why)) {
@@ -461,6 +465,9 @@ static bool take_back(struct share_world *w)
 {
     struct runner *r = runner_of(w);
     struct fault why;
+    if (journal_exists(&r->records)) {
+        local_scan_expire(&r->local);
+    }
     return succeeds(r, journal_take_back(&r->records, &why), &why);
 }
 
@@ -507,6 +514,7 @@ static bool check(struct share_world *w, bool is_trial)
                      &output);
     const bool passes = check_compile(&r->settings, pause_briefly, r) &&
                         check_passes(&r->settings, pause_briefly, r);
+    local_scan_expire(&r->local); /* cmd-H1 must not depend on inotify */
     if (!passes && !is_trial && output.size > 0) {
         check_keep_output(&r->settings, &output);
     }
@@ -566,6 +574,7 @@ static enum outcome load(struct share_world *w, struct load_request request)
     const enum outcome outcome = r->settings.has_service
                                      ? reload_run(&r->reload, request)
                                      : load_path(r);
+    local_scan_expire(&r->local); /* as after the check */
     if (outcome_is_bad(outcome)) {
         ctl_warn("after a change of %s, %s", w->ledger.roots[0].local,
                  outcome_text(outcome));
@@ -630,6 +639,7 @@ static void clear_ledger(struct runner *r)
 {
     ledger_fini(&r->world.ledger);
     r->world.ledger = (struct ledger){0};
+    local_scan_expire(&r->local);
     arena_clear(&r->arena);
 }
 

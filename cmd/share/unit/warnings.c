@@ -4,6 +4,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "cmd/common/job.h"
 #include "cmd/share/files/stage.h"
@@ -680,16 +681,43 @@ static bool find_stale_mount(const struct ledger *l, const char *table,
     return ret->size > 0;
 }
 
+/* Processes with the same mount namespace and root have the same table. `seen`
+ * has the hashes of those pairs. */
+static bool is_new_table(const char *table, struct buf *seen)
+{
+    static const char *const links[] = {"ns/mnt", "root"};
+    const int size = (int)(safe_path_last(table) - table);
+    scoped_buf pair = {0};
+    for (size_t i = 0; i < count_of(links); i++) {
+        char path[64], target[PATH_MAX];
+        (void)snprintf(path, sizeof path, "%.*s%s", size, table, links[i]);
+        const ssize_t count = readlink(path, target, sizeof target);
+        if (count < 0) {
+            return true;
+        }
+        write_sized(&pair, (struct bytes){(uint8_t *)target, (size_t)count});
+    }
+    const uint64_t hash = hash_of(buf_bytes(&pair));
+    for (size_t at = 0; at < seen->size; at += sizeof hash) {
+        if (get_u64(seen->data + at) == hash) {
+            return false;
+        }
+    }
+    write_u64(seen, hash);
+    return true;
+}
+
 void warnings_of_mounts(const struct runner *r, struct buf *to)
 {
-    scoped_buf point = {0};
+    scoped_buf point = {0}, seen = {0};
     glob_t tables = {0};
     struct phrases p;
     begin(&p, r, to);
     (void)glob("/proc/[0-9]*/mountinfo", GLOB_NOSORT, NULL, &tables);
     for (size_t i = 0; i < tables.gl_pathc && point.size == 0; i++) {
         const char *table = tables.gl_pathv[i];
-        if (find_stale_mount(&r->world.ledger, table, &point)) {
+        if (is_new_table(table, &seen) &&
+            find_stale_mount(&r->world.ledger, table, &point)) {
             add(&p, SHARE_STALE_MOUNT,
                 say(&p,
                     "process %ld has a replaced file of the shared service %s "

@@ -25,8 +25,8 @@ static bool call(const char *name, char **words, int count, struct buf *text)
     } else if (strcmp(name, "check") == 0 && count == 3) {
         static struct owners_record local;
         owners_record_local(words[2], &local);
-        return owners_check("app", words[0], &local, form_of(words[1]), -1,
-                            text);
+        return owners_check("app", words[0], &local, form_of(words[1]), NULL,
+                            -1, text);
     } else {
         return false;
     }

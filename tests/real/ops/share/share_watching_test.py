@@ -5,6 +5,7 @@
 import contextlib
 import os
 import re
+import signal
 
 from harness import cached, handover, release, remote, rig, tap
 from harness.calls import put, read, read_or_none, revision
@@ -173,6 +174,44 @@ def an_edit_through_a_new_hard_link_changes_both_names(base):
 @test(limit=90)
 def an_edit_through_a_new_hard_link_on_the_mount_changes_both_names(base):
     edit_through_a_hard_link(base, "source")
+
+
+@test(limit=90)
+def an_edit_without_an_event_voids_the_trial_of_another_one(base):
+    """inotify reports nothing about a write through a link that is made and removed outside the share."""
+    top = base + "/etc/app"
+    fill(top, "conf", "sub/hidden")
+    with mounted(base) as root, Share(base, root, root + "/app", top) as share:
+        share.settle()
+        put(share.place + "/gate", b"")
+        put(top + "/conf", b"new")
+        tap.wait_until(lambda: share.loads() == ["new"], 30, "the reload")
+        os.link(top + "/sub/hidden", base + "/link")
+        put(base + "/link", b"unseen")
+        os.unlink(base + "/link")
+        os.unlink(share.place + "/gate")
+        tap.wait_until(lambda: read(share.source + "/conf") == b"new", 30, "the publication")
+        expect_equal((read(share.source + "/sub/hidden"), share.loads()), (b"unseen", ["new", "new"]))
+
+
+@test(limit=120)
+def an_overflow_of_inotifys_queue_hides_no_edit(base):
+    top = base + "/etc/app"
+    fill(top, "conf", "sub/old", "sub/gone")
+    with mounted(base) as root, Share(base, root, root + "/app", top) as share:
+        share.settle()
+        for name in "a.dpkg-new", "b.dpkg-new":
+            put(top + "/" + name, b"")
+        os.kill(share.process.pid, signal.SIGSTOP)
+        for i in range(int(read("/proc/sys/fs/inotify/max_queued_events")) + 1):
+            os.utime(top + "/%s.dpkg-new" % "ab"[i % 2])  # the share ignores these names
+        for name in "old", "new":
+            put(top + "/sub/" + name, b"late")
+        os.unlink(top + "/sub/gone")
+        os.kill(share.process.pid, signal.SIGCONT)
+        share.reload("the lost events")
+        expect_equal({name: read(share.source + "/sub/" + name) for name in os.listdir(share.source + "/sub")},
+                     {"old": b"late", "new": b"late"})
 
 
 def replace_the_parent(base, side, quiet_s):
