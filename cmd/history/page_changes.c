@@ -157,6 +157,9 @@ static void add_steps(const struct revert_plan *plan)
 
 void page_undo(const Keelfspb__HistoryRequest *q, struct selection s)
 {
+    /* `keelfs undo /d/` takes its argument as a key, which stands for the keys
+     * below it too. The commands that it suggests depend on that. */
+    s.kind = SELECT_KEY;
     struct undo_plan *u = undo_prepare(undo_args(q, s.argument), &s);
     result_number("first", u->numbers.lowest);
     if (q->action == KEELFSPB__HISTORY_REQUEST__ACTION__UNDO) {

@@ -139,6 +139,17 @@ def a_key_in_a_task_is_never_a_flag_or_a_path(b: Browser, s: PageHost) -> None:
 
 
 @test(limit=120)
+def the_commands_in_a_refusal_do_what_they_promise(b: Browser, s: PageHost) -> None:
+    _, refused, later = (s.put("/advice/conf", text) for text in ("good", "bad", "later"))
+    for where in folder("/advice/"), {"key": coded("\0"), "range_end": coded("\0")}:
+        messages = task(s, action="PLAN_UNDO", last=refused, **where)[1]
+        for purpose, outcome in (("undo that first", "would undo %d" % later), ("preview a revert", "would revert 1 key")):
+            words = change_examples.printed_command(messages, purpose)
+            done = remote.run("--endpoints", s.url, words[0], "--dry-run", *words[1:])
+            expect(outcome in done.stdout, "%s: %s" % (words, done.stdout + done.stderr))
+
+
+@test(limit=120)
 def tasks_are_limited_in_number_and_end_with_their_requests(b: Browser, s: PageHost) -> None:
     """Without a quorum, a task waits in its first read."""
     def status() -> Any:
