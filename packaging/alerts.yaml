@@ -17,8 +17,9 @@ groups:
           summary: "messages to the member {{ $labels.To }} are lost"
           description: "Check the machine and its network, or replace the member as the manual's CLUSTER.md shows."
 
+      # With a witness, one of two members is enough. StatusProblem then reports works_alone.
       - alert: QuorumLost
-        expr: 2 * sum(up{job="etcd"}) <= count(up{job="etcd"})
+        expr: 2 * sum(up{job="etcd"}) <= count(up{job="etcd"}) unless max(keelfs_leads_alone{job="etcd"}) == 1
         for: 3m
         annotations:
           summary: "half of the members or more are down, so nothing can be written"

@@ -3,6 +3,7 @@
 
 #include "admin/status/elected_services.h"
 #include "admin/status/service_groups.h"
+#include "admin/status/witness_problems.h"
 #include "lib/base/json_writer.h"
 #include "lib/base/text.h"
 
@@ -71,6 +72,20 @@ static void put_groups(struct json_writer *w, const struct overview *o)
     json_close(w);
 }
 
+static void put_witness(struct json_writer *w, const struct overview *o)
+{
+    const struct machine_row *leader = witness_lone_leader(o);
+    if (witness_address(o) == NULL) {
+        json_add_null(w, "witness");
+        return;
+    }
+    json_open_object(w, "witness");
+    json_add_optional(w, "address", witness_address(o));
+    json_add_optional(w, "state", witness_state_text(o));
+    json_add_optional(w, "lone_leader", leader != NULL ? leader->name : "");
+    json_close(w);
+}
+
 void overview_write_json(const struct overview *o, struct buf *to)
 {
     const enum severity worst = overview_severity(o);
@@ -93,6 +108,7 @@ void overview_write_json(const struct overview *o, struct buf *to)
         put_machine(w, &o->machines[i]);
     }
     json_close(w);
+    put_witness(w, o);
     json_open_array(w, "leaders");
     struct leaders_lock lock;
     for (size_t i = 0; elected_services_get(o, i, &lock); i++) {

@@ -1,5 +1,6 @@
 #include "admin/status/recheck.h"
 
+#include "admin/status/witness_problems.h"
 #include "lib/base/comma_list.h"
 #include "lib/base/time_units.h"
 #include "lib/net/loop.h"
@@ -14,7 +15,7 @@
 static const char passing_codes[] =
     "member_cut_off,member_behind,member_unreachable,member_not_serving,"
     "link_blocked,address_unusable,endpoint_failed,second_leader,second_"
-    "cluster";
+    "cluster,witness_refuses,witness_unconfirmed";
 
 /* Whether the member lacks a write that another had at the first look. */
 static bool lags(const struct overview *o, const struct machine_row *m)
@@ -97,8 +98,9 @@ static bool is_unconfirmed(const struct overview *o,
 
 static bool may_change(const struct overview *o)
 {
-    const bool is_electing =
-        o->state == CLUSTER_NO_QUORUM && 2 * o->voters_up > o->voters;
+    const bool may_elect =
+        2 * o->voters_up > o->voters || witness_address(o) != NULL;
+    const bool is_electing = o->state == CLUSTER_NO_QUORUM && may_elect;
     bool found = is_electing || o->writes != WRITES_COMMIT;
     for (size_t i = 0; i < o->machines_count; i++) {
         const struct machine_row *m = &o->machines[i];

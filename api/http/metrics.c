@@ -361,6 +361,12 @@ static void add_upkeep(struct api *a, struct buf *b)
         "1 while this member's store has failed a check and is not repaired.");
     counter(b, "keelfs_store_repairs_total", s.figures.repairs,
             "Damaged stores that this member has replaced with a snapshot.");
+    gauge(b, "keelfs_witness_used", s.uses_witness,
+          "1 if the cluster has two voting members and a witness.");
+    gauge(b, "keelfs_witness_would_grant", s.witness_would_grant,
+          "1 if the witness would let this member continue alone.");
+    gauge(b, "keelfs_leads_alone", s.leads_alone,
+          "1 while this member works alone, so that writes are on one disk.");
     add_figures(b, &s.figures);
     add_leases(b, &s.figures.leases);
     gauge(b, "etcd_disk_defrag_inflight", s.figures.is_defragmenting,

@@ -8,6 +8,7 @@
 #include <stdio.h>
 
 #include "admin/status/recheck.h"
+#include "admin/status/witness_report.h"
 #include "client/error.h"
 #include "client/message.h"
 #include "cmd/ctl/metrics_page.h"
@@ -108,6 +109,21 @@ static void add_text(struct overview *o, enum severity severity,
                          end != NULL ? end + 2 : "journalctl -u keelfs");
 }
 
+/* The API shows a witness only in the metrics, which lack its address and the
+ * reason for a refusal. */
+static void read_witness(struct bytes page, struct buf *report)
+{
+    const double grants = page_number(page, "keelfs_witness_would_grant", NULL);
+    if (page_number(page, "keelfs_witness_used", NULL) > 0) {
+        fields_set(report, WITNESS_ADDRESS, "(address unknown)");
+        fields_set_number(report, WITNESS_IS_USED, 1);
+        fields_set(report, WITNESS_VERDICT,
+                   grants > 0 ? VERDICT_GRANTED : VERDICT_PENDING);
+        fields_set_number(report, WITNESS_LEADS_ALONE,
+                          page_number(page, "keelfs_leads_alone", NULL) > 0);
+    }
+}
+
 static void read_response(struct overview *o, const struct round_result *p,
                           struct machine_row *m)
 {
@@ -146,6 +162,7 @@ static void read_response(struct overview *o, const struct round_result *p,
                       p->quota > 0 && p->quota < 1e18 ? (int64_t)p->quota
                                                       : p->status->dbsizequota);
     fields_set(&report, "quota_warning", advice);
+    read_witness(buf_bytes(&p->page), &report);
     m->report = (struct buf){
         .data = (uint8_t *)overview_text(&o->arena, buf_bytes(&report)),
         .size = report.size};

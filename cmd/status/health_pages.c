@@ -1,5 +1,6 @@
 #include "cmd/status/health_pages.h"
 
+#include "admin/status/witness_problems.h"
 #include "cmd/ctl/session.h"
 #include "lib/pki/fields.h"
 
@@ -84,12 +85,15 @@ void health_pages_check(struct overview *o, int64_t timeout_ms)
         http_fetch_cancel(all[i].fetch);
         failed += has_failed(&all[i], &o->machines[i]);
     }
-    const bool majority_serves = 2 * (o->voters_up - failed) > o->voters;
+    const struct machine_row *lone = witness_lone_leader(o);
+    const bool quorum_serves = lone != NULL
+                                   ? !has_failed(&all[lone - o->machines], lone)
+                                   : 2 * (o->voters_up - failed) > o->voters;
     for (size_t i = 0; i < o->machines_count; i++) {
         const struct machine_row *m = &o->machines[i];
         if (has_failed(&all[i], m)) {
             overview_add_problem(
-                o, majority_serves ? SEVERITY_WARNING : SEVERITY_CRITICAL,
+                o, quorum_serves ? SEVERITY_WARNING : SEVERITY_CRITICAL,
                 "member_not_serving",
                 "%s knows a leader, but fails its health check\ncheck the "
                 "members' disks, and whether their links drop large packets "

@@ -251,6 +251,13 @@ static void status(struct admin *a, struct admin_status *ret)
 {
     const struct node *n = upkeep_node(a);
     replica_admin_status(n->replica, ret);
+    struct witness_status witness;
+    replica_witness_status(n->replica, &witness);
+    ret->uses_witness = witness.is_active;
+    ret->witness_would_grant = witness.contact == WITNESS_CONTACT_OK &&
+                               witness.verdict == RAFT_WITNESS_GRANTED;
+    ret->leads_alone = witness.leads_alone;
+    ret->has_lost_entries = replica_has_lost(n->replica);
     ret->figures.log_syncs = n->log_syncs;
     ret->figures.store_commits = n->store_commits;
     ret->figures.late_heartbeats = n->late_heartbeats;

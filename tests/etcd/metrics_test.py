@@ -283,6 +283,16 @@ def a_problem_of_status_raises_one_alert_unless_it_is_a_note(addresses: list[str
         "exp_samples": [{"labels": '{code="c",severity="warning"}', "value": 1}]}]}, ALERTS)
 
 
+@tap.test(limit=200)
+def a_lone_leader_has_a_quorum(addresses: list[str]) -> None:
+    for leads_alone in 0, 1:
+        inputs = [{"series": '%s{job="etcd",instance="%s"}' % (name, instance), "values": "%d+0x12" % value}
+                  for name, instance, value in (("up", "a", 1), ("up", "b", 0), ("keelfs_leads_alone", "a", leads_alone))]
+        promtool(inputs, {"promql_expr_test": [{
+            "expr": 'count(ALERTS{alertname="QuorumLost",alertstate="firing"})', "eval_time": times_of(12),
+            "exp_samples": [] if leads_alone else [{"labels": "{}", "value": 1}]}]}, ALERTS)
+
+
 # How to trigger each rule of alerts.yaml: the prefix of the series to change, and the change.
 BAD: dict[str, tuple[str, Change]] = {
     "MemberDown": ("up", always(0)),
