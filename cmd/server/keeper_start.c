@@ -53,8 +53,9 @@ void keeper_use_member(const struct node *node, const struct server_options *o)
     for (; is_read && voters < m->conf.voters_count; voters++) {
         is_voter |= m->conf.voters[voters] == node->member_id;
     }
+    /* With a witness, the other of two voters continues, and leases expire. */
+    settings.is_vital = is_voter && voters <= 2 && m->witness.id == 0;
     free(m);
-    settings.is_vital = is_voter && voters <= 2;
     buf_clear(&settings.variables);
     keeper_set("ETCDCTL_ENDPOINTS", buf_text(&urls));
     if (o->pki_dir[0] == '\0') { /* or else the machine has client settings */

@@ -44,6 +44,7 @@ struct server {
     struct loop_hook hook;
     struct loop_timer *patience; /* with calls in progress when stopping */
     int64_t drain_ns;            /* when the clients were asked to leave */
+    bool awaits_partner;         /* it led alone when the stop began */
     struct handover *mounted;    /* mounts that are there already */
     struct successor successor;  /* pid 0: none */
     struct loop_poll *speaks;

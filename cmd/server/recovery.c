@@ -14,8 +14,10 @@
 #include "lib/base/log.h"
 #include "lib/base/path.h"
 #include "lib/base/safe_path.h"
+#include "lib/base/text.h"
+#include "lib/pki/files.h"
 #include "node/admin/backup_file.h"
-#include "node/bootstrap/survivor.h"
+#include "node/bootstrap/survivor_witness.h"
 
 struct recovery {
     struct flags flags;
@@ -23,6 +25,7 @@ struct recovery {
     struct server_tls tls;
     struct node_options node;
     struct survivor survivor;
+    char key_file[PATH_MAX];
     struct stat store; /* of data.mdb */
     struct loop *loop;
     struct backup_file save;
@@ -112,8 +115,11 @@ static enum status check_snapshot(const struct recovery *r, const char *path,
 }
 
 enum status recovery_check(struct recovery *r, const char *snapshot,
-                           struct buf *ret_others, struct fault *reterr)
+                           const char *switched_off, struct buf *ret_others,
+                           struct fault *reterr)
 {
+    r->survivor.switched_off = switched_off;
+    r->survivor.key_file = path_join(r->options.pki_dir, PKI_KEY, r->key_file);
     enum status st = open_tls(r, reterr);
     act_as_owner(r, true);
     if (st == ST_OK) {
@@ -194,7 +200,7 @@ enum status recovery_run(struct recovery *r, const char *snapshot,
     if (r->failure == ST_OK) {
         loop_run(r->loop);
         kv_status(node_kv(node), &now);
-        *ret_revision = now.header.revision;
+        *ret_revision = r->survivor.revision = now.header.revision;
     }
     if (r->failure == ST_OK && snapshot[0] != '\0') {
         r->save = (struct backup_file){.call.done = is_saved, .path = snapshot};
@@ -209,4 +215,34 @@ enum status recovery_run(struct recovery *r, const char *snapshot,
     act_as_owner(r, false);
     *reterr = r->why;
     return r->failure;
+}
+
+void recovery_describe_loss(const struct recovery *r, struct buf *to)
+{
+    if (r->survivor.witness != SURVIVOR_NO_WITNESS) {
+        survivor_describe_loss(&r->survivor, r->survivor.revision, to);
+        buf_puts(to, ".\n");
+    }
+}
+
+void recovery_describe_witness(const struct recovery *r, struct buf *to)
+{
+    const struct survivor *s = &r->survivor;
+    if (s->witness == SURVIVOR_NO_WITNESS) {
+        return;
+    }
+    const char *address = s->who.members->witness.address;
+    if (s->witness == SURVIVOR_WITNESS_RETIRED) {
+        buf_printf(to, "The witness %s is retired.\n", address);
+    } else {
+        buf_printf(to,
+                   "Warning: the witness %s could not be retired (%s).\n"
+                   "It may let a former member work alone, so keep that member "
+                   "off until you have\nreplaced the witness.\n",
+                   address, s->witness_fault.text);
+    }
+    buf_printf(to,
+               "For a new witness, run this on its machine:\n  keelfs "
+               "witness init%s\n",
+               s->witness == SURVIVOR_WITNESS_RETIRED ? "" : " --replace");
 }

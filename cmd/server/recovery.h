@@ -18,9 +18,10 @@ const char *recovery_snapshot_dir(const struct recovery *r);
 
 /* Changes nothing, and works while the server runs. Appends a line for each of
  * the other members. `snapshot` is the file to be saved, or "" for none.
+ * `switched_off` lists members' names, and is borrowed until the process exits.
  *   ST_EXISTS  a quorum is reachable */
 enum status recovery_check(struct recovery *r, const char *snapshot,
-                           struct buf *ret_others,
+                           const char *switched_off, struct buf *ret_others,
                            struct fault *reterr) MUST_USE;
 
 /* Prevents a recovery of the other running members. Call it before the stop. */
@@ -34,5 +35,11 @@ bool recovery_cancel(struct recovery *r);
  * concerns only the snapshot. */
 enum status recovery_run(struct recovery *r, const char *snapshot,
                          int64_t *ret_revision, struct fault *reterr) MUST_USE;
+
+/* In a cluster with a witness, these append sentences: on the revisions that a
+ * recovery loses, after recovery_check() or recovery_run(); and on what has
+ * become of the witness, after recovery_run(). */
+void recovery_describe_loss(const struct recovery *r, struct buf *to);
+void recovery_describe_witness(const struct recovery *r, struct buf *to);
 
 #endif

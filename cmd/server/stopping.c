@@ -50,6 +50,11 @@ static void patience_is_over(void *arg)
 #define DELIVERY_NS      (5 * SECOND_NS)
 #define DELIVERY_POLL_NS (SECOND_NS / 20)
 
+/* A lone leader waits this long for a connected member to catch up and take
+ * over, because otherwise the cluster is down until this member is back.
+ * systemd waits 90 s for a stop. */
+#define PARTNER_S 30
+
 static bool has_other_voter(const struct server *s)
 {
     struct kv_status now;
@@ -67,8 +72,12 @@ static void end_drain(void *arg)
     struct server *s = arg;
     const bool reloads = s->successor.pid != 0;
     const bool may_wait = !reloads && has_other_voter(s);
-    if (may_wait && loop_now_ns() - s->drain_ns < DELIVERY_NS &&
-        clients_receive(s->clients)) {
+    const int64_t waited_ns = loop_now_ns() - s->drain_ns;
+    const bool is_handing_over = s->awaits_partner &&
+                                 waited_ns < PARTNER_S * SECOND_NS &&
+                                 node_step_down(s->node);
+    if (is_handing_over ||
+        (may_wait && waited_ns < DELIVERY_NS && clients_receive(s->clients))) {
         loop_timer_at(s->patience, loop_now_ns() + DELIVERY_POLL_NS);
     } else if (reloads || s->quiet_timeout != NULL) {
         server_advance(s, PAUSING);
@@ -86,6 +95,16 @@ static void begin_drain(struct server *s)
 
 static void stop_gently(struct server *s)
 {
+    struct witness_status witness;
+    node_witness_status(s->node, &witness);
+    const bool restarts = s->quiet_timeout != NULL;
+    s->awaits_partner = witness.leads_alone && !restarts;
+    if (s->awaits_partner) {
+        log_warn("this member works alone; unless the other member is "
+                 "connected and takes over within %d s, the cluster is down "
+                 "until this member is back",
+                 PARTNER_S);
+    }
     begin_stopping(s);
     begin_drain(s);
     loop_timer_at(s->patience, loop_now_ns() + PATIENCE_NS +
@@ -145,6 +164,16 @@ static enum status start_successor(struct server *s, struct fault *reterr)
     return st;
 }
 
+/* A new process has to be elected, which a lone leader needs the witness for.
+ */
+static bool would_lose_quorum(const struct server *s)
+{
+    struct witness_status witness;
+    node_witness_status(s->node, &witness);
+    return witness.leads_alone && (witness.contact != WITNESS_CONTACT_OK ||
+                                   witness.verdict != RAFT_WITNESS_GRANTED);
+}
+
 static void begin_to_hand_over(struct server *s)
 {
     struct fault why;
@@ -159,6 +188,9 @@ static void begin_to_hand_over(struct server *s)
         log_error("reload refused, because a new process would not be able to "
                   "serve the mounts: %s",
                   mounts_trouble(s->mounts));
+    } else if (would_lose_quorum(s)) {
+        log_error("reload refused, because this member works alone, and the "
+                  "witness would not elect a new process: see 'keelfs status'");
     } else if (start_successor(s, &why) != ST_OK) {
         log_error("reload failed: %s", why.text);
         s->successor.pid = 0;

@@ -19,6 +19,7 @@
 #include "cmd/server/recovery.h"
 #include "cmd/setup/init.h"
 #include "cmd/setup/move.h"
+#include "lib/base/text.h"
 #include "lib/pki/records.h"
 
 #define STOP_TIMEOUT_MS 60000
@@ -27,6 +28,9 @@ const struct ctl_flag ctl_recover_flags[] = {
     {"yes", 0, CTL_BOOL, "false",
      "Confirm that the other members are permanently lost, instead of being "
      "asked"},
+    {"switched-off", 0, CTL_LIST, "",
+     "<NAME> Confirm that this member is off and will stay off; a cluster with "
+     "a witness requires it for each member that does not respond"},
     {"snapshot", 0, CTL_TEXT, "",
      "<FILE> Save the snapshot in this file, or none if the value is empty; "
      "default: a new file in the backup directory, or else in the data "
@@ -112,8 +116,10 @@ static void stop_server(struct recovery *r, bool uses_systemd)
     }
 }
 
-static void confirm(const struct args *a, struct buf *others)
+static void confirm(const struct args *a, const struct recovery *r,
+                    struct buf *others)
 {
+    scoped_buf loss = {0};
     char answer[8] = "";
     (void)printf(
         "This makes this member a single-node cluster, and removes all other "
@@ -128,6 +134,8 @@ static void confirm(const struct args *a, struct buf *others)
         ".keelfs/status on each survivor, and recover the one with the highest "
         "revision.\n\n",
         others->size > 0 ? ":" : ".", buf_text(others));
+    recovery_describe_loss(r, &loss);
+    (void)printf("%s%s", buf_text(&loss), loss.size > 0 ? "\n" : "");
     if (!args_bool(a, "yes") && isatty(STDIN_FILENO)) {
         (void)fputs("Type 'yes' to continue: ", stdout);
         (void)fflush(stdout);
@@ -139,10 +147,12 @@ static void confirm(const struct args *a, struct buf *others)
     }
 }
 
-static void check(struct recovery *r, const char *snapshot, struct buf *others)
+static void check(struct recovery *r, const char *snapshot,
+                  const char *switched_off, struct buf *others)
 {
     struct fault why;
-    const enum status st = recovery_check(r, snapshot, others, &why);
+    const enum status st =
+        recovery_check(r, snapshot, switched_off, others, &why);
     if (st == ST_EXISTS) {
         ctl_fail(CTL_ERROR,
                  "enough members for a quorum are running, so a recovery is "
@@ -183,7 +193,7 @@ static void start_and_advise(const struct args *a, const struct machine *m,
 int ctl_recover(const struct args *a)
 {
     char snapshot[PATH_MAX + 64];
-    scoped_buf others = {0}, contact = {0};
+    scoped_buf others = {0}, contact = {0}, switched_off = {0}, witness = {0};
     struct machine m;
     struct recovery *r;
     struct fault why;
@@ -211,7 +221,11 @@ int ctl_recover(const struct args *a)
         (void)snprintf(snapshot, sizeof snapshot, "%s",
                        args_text(a, "snapshot"));
     }
-    check(r, snapshot, &others);
+    const char *name;
+    for (size_t i = 0; (name = args_item(a, "switched-off", i)) != NULL; i++) {
+        buf_printf(&switched_off, "%s,", name);
+    }
+    check(r, snapshot, buf_text(&switched_off), &others);
     if (m.is_member) {
         clone_check(&m);
     } else if (!uses_systemd && others.size == 0 &&
@@ -222,7 +236,7 @@ int ctl_recover(const struct args *a)
                  "URLs: give all of its flags after '--', or stop it first. "
                  "Nothing was changed");
     }
-    confirm(a, &others);
+    confirm(a, r, &others);
     if (recovery_claim(r, &why) != ST_OK) {
         (void)recovery_cancel(r);
         ctl_fail(CTL_ERROR, "%s. Nothing was changed", why.text);
@@ -256,6 +270,9 @@ int ctl_recover(const struct args *a)
     } else if (snapshot[0] != '\0') {
         (void)printf("Its data is saved in %s.\n", snapshot);
     }
+    recovery_describe_loss(r, &witness);
+    recovery_describe_witness(r, &witness);
+    (void)fputs(buf_text(&witness), stdout);
     start_and_advise(a, &m, uses_systemd);
     if (contact.size > 0) {
         (void)printf("\nFormer members cannot find this member's new address, "

@@ -177,6 +177,15 @@ struct origin {
     uint64_t index, term;
 };
 
+static bool names_witness(struct bytes record)
+{
+    struct membership *m = xcalloc(1, sizeof *m);
+    const bool found =
+        membership_read(record, m) == ST_OK && m->witness.id != 0;
+    free(m);
+    return found;
+}
+
 static enum status import_stream(struct restore *r, struct restore_result *ret,
                                  struct origin *at, struct fault *reterr)
 {
@@ -195,6 +204,8 @@ static enum status import_stream(struct restore *r, struct restore_result *ret,
                                           .mark_compacted = o->mark_compacted};
     struct store_transfer_info info;
     if (st == ST_OK) {
+        ret->had_witness =
+            names_witness(store_import_record(r->import, MEMBERSHIP_RECORD));
         st = store_import_restart(r->import, &restart, reterr);
     }
     const struct store_identity identity = {.cluster_id =
@@ -437,6 +448,7 @@ enum status restore_snapshot(const struct restore_options *o,
                              struct restore_result *ret, struct fault *reterr)
 {
     struct restore *r = xcalloc(1, sizeof *r);
+    ret->had_witness = false;
     r->options = o;
     r->building.lock_fd = -1;
     r->file.fd = -1;

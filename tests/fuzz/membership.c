@@ -88,7 +88,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         struct buf answer = {0};
         begin(m);
         survivor_answer(&(struct survivor_state){.claimant = 0},
-                        (struct log_end){1, 1}, 5, in.left, &answer);
+                        &(struct survivor_facts){.end = {1, 1}}, 5, in.left,
+                        &answer);
         join_answer(in.left, 5, 6, m, &answer);
         (void)join_read_answer(in.left, &(struct join_result){.members = m});
         buf_fini(&answer);
