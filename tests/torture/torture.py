@@ -1,7 +1,8 @@
 #!/usr/bin/env -S PYTHONPATH=tests /usr/bin/python3
 # test: "torture" tier=soak seconds=240 greedy args="--tap --seconds 40"
+# test: "torture with a witness" tier=soak seconds=240 greedy args="--tap --seconds 40 --witness"
 """torture.py [--minutes M | --seconds S] [--members N] [--seed N] [--round-trip MS] [--mbit N] [--old PROGRAM]
-           [--mount-at MS]... [--think MS] [--tap]
+           [--mount-at MS]... [--think MS] [--witness] [--tap]
 
 A cluster of real processes, each in a network namespace of its own and on a disk
 of its own, is killed, stopped, cut off, starved of space and robbed of power,
@@ -13,6 +14,7 @@ agree, and every answer is judged.
 import argparse
 import contextlib
 import glob
+import itertools
 import os
 import random
 import re
@@ -28,6 +30,7 @@ from harness import cluster, handover
 HERE = os.path.dirname(os.path.abspath(__file__))
 
 import jobs  # noqa: E402
+import witnessed  # noqa: E402
 import workers  # noqa: E402
 from harness import calls, disks, remote, rig, tap  # noqa: E402
 from harness.member import Member  # noqa: E402
@@ -120,6 +123,11 @@ class FaultyMember(Member):
         self.disk.close()
 
 
+class EnrolledMember(FaultyMember):
+    def command(self):
+        return witnessed.server_command(self)
+
+
 class Watcher(threading.Thread):
     """Follows everything from revision 1, at one node after the other."""
 
@@ -166,20 +174,25 @@ class Watcher(threading.Thread):
 
 
 class Torture:
+    MEMBER = FaultyMember
+
     def __init__(self, options):
         self.o = options
         self.random = random.Random(options.seed)
         self.base = rig.directory()
-        self.wires = Wires(options.members, options.round_trip, options.mbit)
+        self.wires = self.make_wires()
         self.members, self.faults, self.hung, self.pids, self.runners = [], {}, [], [], []
         self.remotes, self.relays = [], []
         self.chosen = [f for f in self.FAULTS if not options.only or f.__name__ in options.only]
         for n in range(1, options.members + 1):
             base = os.path.join(self.base, str(n))
             os.makedirs(base)
-            self.members.append(FaultyMember(base, n, options.members, self.wires))
+            self.members.append(self.MEMBER(base, n, options.members, self.wires))
         for m in self.members[1::2]:
             m.binary = options.old
+
+    def make_wires(self):
+        return Wires(self.o.members, self.o.round_trip, self.o.mbit)
 
     def close(self):
         for pid in self.pids:
@@ -199,8 +212,8 @@ class Torture:
     # --- faults: each lasts a while and heals ---
 
     def some(self):
-        """A minority."""
-        return self.random.sample(self.members, self.random.randint(1, (len(self.members) - 1) // 2))
+        """A minority, or one of two."""
+        return self.random.sample(self.members, self.random.randint(1, max(1, (len(self.members) - 1) // 2)))
 
     def leader(self):
         for m in self.members:
@@ -501,8 +514,11 @@ class Torture:
         for path in glob.glob(jobs.log_of(self.base, "*")) + glob.glob(os.path.join(self.base, "jobs.err")):
             shutil.copy(path, self.o.keep)
 
-    def start(self):
+    def form(self):
         cluster.start_together(self.members)
+
+    def start(self):
+        self.form()
         os.makedirs(os.path.join(self.members[0].root, "t"), exist_ok=True)
         calls.put(os.path.join(self.members[0].root, "t", "%"), b"first:0:")  # the directory stays
         os.mkdir(os.path.join(self.members[0].root, jobs.FOLDER))
@@ -644,6 +660,105 @@ class Torture:
         return history, slowest, time.monotonic() - began
 
 
+class WitnessTorture(Torture):
+    """Two members, and a distant witness that fails too. The faults of Torture cut only the link between the members."""
+
+    MEMBER = EnrolledMember
+
+    def __init__(self, options):
+        super().__init__(options)
+        self.witness = witnessed.FaultyWitness(os.path.join(self.base, "witness"), self.wires)
+        self.nodes = [*self.members, self.witness]
+
+    def make_wires(self):
+        return Wires(3, witnessed.WITNESS_ROUND_TRIP_MS, distant=witnessed.WITNESS)
+
+    def form(self):
+        witnessed.form(*self.members, self.witness)
+
+    def close(self):
+        self.witness.close()
+        super().close()
+
+    def save_logs(self):
+        super().save_logs()
+        shutil.copy(self.witness.log, os.path.join(self.o.keep, "witness.log"))
+
+    def drop(self, directions):
+        """Drops the packets of these pairs of a sender and a receiver, and no others."""
+        for to in self.nodes:
+            self.wires.filter(to.number, [self.wires.from_node(a.number) for a, b in directions if b is to])
+
+    def kill_witness(self):
+        self.kill([self.witness])
+
+    def kill_two(self):
+        self.kill(self.random.sample(self.nodes, 2))
+
+    def kill_three(self):
+        self.kill(self.nodes)
+
+    def kill_in_turn(self):
+        """The second one dies while it works alone. The first returns before it, and must not lead."""
+        first, second = self.random.sample(self.members, 2)
+        for step in first.kill, second.kill, first.restart, second.restart:
+            step()
+            self.lasts(1.5, 4.0)
+
+    def pause_witness(self):
+        """A member dies meanwhile in half of the cases, so the witness gets requests that are out of date."""
+        pid = self.witness.server()
+        if pid is None:
+            return
+        os.kill(pid, signal.SIGSTOP)
+        if self.random.random() < 0.5:
+            self.kill_one()
+        self.lasts()
+        os.kill(pid, signal.SIGCONT)
+
+    def cut_node_off(self):
+        """Any of the three loses both links. In a third of the cases, that outlasts a lock."""
+        node = self.random.choice(self.nodes)
+        self.drop([pair for pair in itertools.permutations(self.nodes, 2) if node in pair])
+        if self.random.random() < 1 / 3:
+            self.lasts_as_long_as_a_lock()
+        self.lasts()
+        self.wires.heal()
+
+    def shift_cuts(self):
+        """Each direction of each link fails at random, four times in a row."""
+        for _ in range(4):
+            self.drop([pair for pair in itertools.permutations(self.nodes, 2) if self.random.random() < 0.4])
+            self.lasts(0.5, 3.0)
+        self.wires.heal()
+
+    def reload_in_cut(self):
+        m = self.holder()
+        self.cut(m, True, True)
+        self.lasts(LOCK_LASTS - 5, LOCK_LASTS + 3)
+        # A lone leader refuses a reload unless the witness would elect it again.
+        if m.alive() and m.is_ready() and (witnessed.is_ready(m) or not witnessed.leads_alone(m)):
+            m.reload()
+        self.lasts()
+        self.wires.heal()
+
+    def rest(self):
+        """Lets a lone leader return to ordinary terms, which takes longer after each relapse."""
+        end = time.monotonic() + 40
+        while time.monotonic() < end and not all(map(witnessed.is_in_step, self.members)):
+            time.sleep(0.2)
+
+    # Certificates rule out steps of the clocks, and a replacement would need authentication.
+    FAULTS = [Torture.kill_one, Torture.kill_leader, Torture.kill_leader, Torture.kill_all, Torture.pause, Torture.pause,
+              Torture.isolate, Torture.one_way, Torture.lose_packets, Torture.power_cut, Torture.failed_sync,
+              Torture.slow_disk, Torture.compact, Torture.long_cut, Torture.long_stop, reload_in_cut, kill_witness, kill_two,
+              kill_three, kill_in_turn, pause_witness, cut_node_off, cut_node_off, shift_cuts, shift_cuts, *[rest] * 6]
+
+    def heal(self):
+        self.witness.restart()
+        super().heal()
+
+
 def report(t, history, slowest, took):
     by = {}
     holds = [h for h in history if isinstance(h, Hold)]
@@ -665,6 +780,9 @@ def report(t, history, slowest, took):
         reads = [c.end - c.begin for c in history if isinstance(c, Call) and (c.where, c.kind, c.state) == (m.root, "read", "ok")]
         print("# the mount %d ms away: %d reads, of which %d took no round trip"
               % (round_trip, len(reads), sum(ns < round_trip * 1e6 for ns in reads)))
+    if t.o.witness:
+        print("# terms that the witness granted: " + ", ".join(
+            "%d to %s" % (calls.read(m.log).count(witnessed.LEADS_ALONE), m.name) for m in t.members))
     print("# %d stores were repaired" % sum(calls.read(m.log).count(b"the previous store is kept") for m in t.members))
 
 
@@ -680,17 +798,22 @@ def main():
                        help="add a remote mount with this round trip")
     flags.add_argument("--old", type=os.path.abspath, metavar="PROGRAM", help="run this keelfs on every second member")
     flags.add_argument("--think", type=int, default=0, metavar="MS", help="let each worker rest between its calls")
+    flags.add_argument("--witness", action="store_true", help="run two members and a distant witness")
     flags.add_argument("--tap", action="store_true")
     flags.add_argument("--keep", metavar="DIR", help="the histories and the members' logs go there")
-    flags.add_argument("--only", action="append", choices=sorted({f.__name__ for f in Torture.FAULTS}),
+    flags.add_argument("--only", action="append", choices=sorted({f.__name__ for f in Torture.FAULTS + WitnessTorture.FAULTS}),
                        help="these faults and no others")
     flags.add_argument("--verbose", action="store_true")
     o = flags.parse_args()
+    if o.witness and (o.members != 3 or o.round_trip or o.mbit or o.old):
+        flags.error("--witness cannot be combined with --members, --round-trip, --mbit or --old")
+    o.members = 2 if o.witness else o.members
     tap.start_clock()
     o.seconds = o.minutes * 60 if o.minutes else o.seconds
     if o.tap:
         print("TAP version 13\n1..1", flush=True)
-    replay = "./dev torture --seed %d --seconds %g --members %d" % (o.seed, o.seconds, o.members)
+    replay = "./dev torture --seed %d --seconds %g" % (o.seed, o.seconds)
+    replay += " --witness" if o.witness else " --members %d" % o.members
     replay += " --round-trip %d" % o.round_trip if o.round_trip else ""
     replay += " --mbit %d" % o.mbit if o.mbit else ""
     replay += " --think %d" % o.think if o.think else ""
@@ -708,7 +831,7 @@ def main():
         except ImportError:
             raise tap.Skip("python3-grpcio is not installed (%s)" % sys.executable)
         rig.need_fuse()
-        t = Torture(o)
+        t = WitnessTorture(o) if o.witness else Torture(o)
     except tap.Skip as reason:
         print("ok 1 - torture # SKIP %s" % reason)
         return 0

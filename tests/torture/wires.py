@@ -25,7 +25,8 @@ def run(*command, text=None):
 
 
 class Wires:
-    def __init__(self, count, round_trip_ms=0, mbit=0):
+    def __init__(self, count, round_trip_ms=0, mbit=0, distant=None):
+        """distant: the only node whose packets are delayed; by default all are."""
         self.prefix = "kt" + secrets.token_hex(4)  # tests in different PID namespaces have the same PIDs
         self.count = count
         self.own = open("/proc/self/ns/net")
@@ -34,7 +35,7 @@ class Wires:
         try:
             self._build()
             if round_trip_ms or mbit:
-                self._delay(round_trip_ms, mbit)
+                self._delay(round_trip_ms, mbit, distant)
         except OSError as error:
             self.close()
             raise tap.Skip("network namespaces are not possible here: %s" % error)
@@ -61,7 +62,7 @@ class Wires:
             run("ip", "-n", node, "link", "set", "eth", "up")
         self._enter("/run/netns/" + hub)
 
-    def _delay(self, round_trip_ms, mbit):
+    def _delay(self, round_trip_ms, mbit, distant):
         """Routes the packets between nodes through a delay line. This process still reaches them over the bridge."""
         devices = {n: "far%d" % n for n in range(1, self.count + 1)}
         self.delay_line = subprocess.Popen(
@@ -73,7 +74,7 @@ class Wires:
         for n, device in devices.items():
             run("ip", "link", "set", device, "netns", self.name(n))
             run("ip", "-n", self.name(n), "link", "set", device, "mtu", "9000", "txqueuelen", "10000", "up")
-            for other in devices.keys() - {n}:
+            for other in devices.keys() - {n} if distant in (None, n) else [distant]:
                 run("ip", "-n", self.name(n), "route", "add", self.address(other), "dev", device, "src", self.address(n))
 
     def _add(self, name):
