@@ -104,6 +104,26 @@ class Writer(threading.Thread):
 
 
 @with_machines
+def two_members_reboot_in_turn_while_their_witness_is_ready(base):
+    reboots = RollingReboot(base, 2, 1)
+    n1, n2, witness = reboots.fleet
+    n1.say(re.search(r"keelfs witness add .*", witness.say("keelfs witness init"))[0])
+    n1.eventually("keelfs status")
+    witness.run("systemctl stop keelfs-witness")
+    n1.run(REQUEST)
+    reports(n1, "the witness is not ready")
+    witness.run("systemctl start keelfs-witness")
+    reboots.expect_off(n1)
+    n2.run(REQUEST)
+    n2.say("echo alone >/cluster/note")
+    n1.power_cycle()
+    reboots.expect_off(n2)
+    n1.say("cat /cluster/note && echo again >/cluster/note", "alone")
+    n2.power_cycle()
+    turn_is_released(n1)
+
+
+@with_machines
 def four_machines_ask_at_once_and_no_write_fails(base):
     reboots = RollingReboot(base, 3, 1)
     n1, n2, n3, web = reboots.fleet
