@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 #include <inttypes.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -85,9 +86,16 @@ static bool name_processes(const struct buf *processes, struct buf *to)
 
 bool holder_log_name_abandoned(struct buf *to)
 {
-    scoped_buf processes = {0};
+    scoped_buf processes = {0}, own = {0};
     fs_paused_list_abandoned(&processes);
-    return name_processes(&processes, to);
+    const uint32_t *all = (const void *)processes.data;
+    for (size_t i = 0; i < processes.size / sizeof *all; i++) {
+        if (kill((pid_t)all[i], 0) == 0) {
+            buf_append(&own,
+                       (struct bytes){(const uint8_t *)&all[i], sizeof *all});
+        }
+    }
+    return name_processes(&own, to);
 }
 
 static void end_abandoned(struct offload *job)

@@ -30,7 +30,8 @@ struct logged_holder {
  * those that were killed within a day. */
 void holder_log_read(const char *state_dir, struct buf *to);
 /* Appends "process 5, process 8" for those that a keelfs process has left
- * paused when it died. Returns false if there are none. */
+ * paused when it died, as far as the caller may kill them. Returns false if
+ * there are none. */
 bool holder_log_name_abandoned(struct buf *to);
 
 #endif

@@ -7,6 +7,7 @@ import contextlib
 import fcntl
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -274,6 +275,8 @@ def status_and_locks_name_a_paused_and_an_ended_holder(base):
     expect("was ended" in web.attempt("locks").stderr, "keelfs locks names no ended holder")
     if freezer_parent() is not None:
         left = Holder(os.path.dirname(n1.root), n1.mount + "/left")
+        users = subprocess.Popen(["flock", "--no-fork", n1.mount + "/users", "setpriv", "--reuid=65534", "sleep", "infinity"])
+        tap.wait_until(lambda: os.stat("/proc/%d" % users.pid).st_uid == 65534, 30, "the user's job")
         n2.stop()
         left.becomes("paused")
         expect("lock_holder_abandoned" not in problems(), "a holder counts as abandoned beside its mount")
@@ -282,7 +285,10 @@ def status_and_locks_name_a_paused_and_an_ended_holder(base):
         with open(rig.keelfs(), "rb") as program:  # the user may not be able to reach its directory
             command = ["/proc/self/fd/%d" % program.fileno(), "status", "--endpoints", n1.url, "--command-timeout=1s"]
             said = subprocess.run(command, pass_fds=[program.fileno()], user=65534, capture_output=True, text=True).stdout
-        expect("keelfs has died" in said, "an ordinary user's status names no abandoned holder: " + said)
+        named = re.findall(r"process\s+(\d+)", said)
+        expect_equal(named, [str(users.pid)], "the holders that an ordinary user is told to kill, in: " + said)
+        users.kill()
+        users.wait()
         left.process.kill()
         os.kill(left.pid(), signal.SIGKILL)
 
