@@ -115,6 +115,30 @@ const struct fleet_machine *inventory_find(const struct fleet *f,
     return bsearch(name, f->machines, f->count, sizeof f->machines[0], by_name);
 }
 
+/* --- listing the attempts that have not succeeded --- */
+
+static int newest_item_first(const void *a, const void *b)
+{
+    const int64_t x = ((const struct kv_item *)a)->mod_revision;
+    const int64_t y = ((const struct kv_item *)b)->mod_revision;
+    return (x < y) - (x > y);
+}
+
+enum status inventory_attempts(struct inventory c, struct arena *arena,
+                               struct inventory_keys *ret, struct fault *reterr)
+{
+    const struct kv_range_spec spec = {
+        .keys = inventory_folder(c, arena, INVENTORY_ATTEMPTS)};
+    const enum status st = list_keys(c, spec, arena, ret, reterr);
+    if (st == ST_OK && ret->count > 0) {
+        struct kv_item *sorted = arena_new(arena, ret->count, sizeof *sorted);
+        memcpy(sorted, ret->items, ret->count * sizeof *sorted);
+        qsort(sorted, ret->count, sizeof *sorted, newest_item_first);
+        ret->items = sorted;
+    }
+    return st;
+}
+
 /* --- listing the stored releases --- */
 
 static int newest_first(const void *a, const void *b)

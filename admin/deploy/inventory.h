@@ -64,6 +64,14 @@ struct stored_release {
 enum status inventory_releases(struct inventory c, struct arena *arena,
                                struct stored_release **ret, size_t *ret_count,
                                struct fault *reterr) MUST_USE;
+/* Each attempt has a key with this prefix and its ID, unless it has succeeded.
+ * Only so many are kept. */
+#define INVENTORY_ATTEMPTS     "messages/attempt-"
+#define INVENTORY_ATTEMPTS_MAX 6
+/* Lists those keys without their values, the newest first. */
+enum status inventory_attempts(struct inventory c, struct arena *arena,
+                               struct inventory_keys *ret,
+                               struct fault *reterr) MUST_USE;
 /* Reads the service's key `name` (such as "stable"), with its author. *ret
  * is NULL if the key is absent. */
 enum status inventory_key(struct inventory c, const char *name,

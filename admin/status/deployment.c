@@ -29,6 +29,7 @@ static enum status read_pointers(struct inventory c, struct deployment *d,
     }
     if (d->trial.item != NULL && trial_parse(d->trial.item->value, &trial)) {
         memcpy(d->trial.id, trial.release, sizeof d->trial.id);
+        memcpy(d->running_attempt, trial.attempt, sizeof d->running_attempt);
         while (record_word(&trial.machines).size > 0) {
             d->machines_on_trial++;
         }
@@ -72,6 +73,65 @@ static const char *read_message(struct inventory c, const char *release,
     return arena_text(arena, bytes_of(message));
 }
 
+/* The undo of a deployment restores the key of its attempt, without an error.
+ */
+static bool was_deployed(const struct deployment *d, const char *release)
+{
+    for (size_t i = 0; i < d->releases_count; i++) {
+        if (strcmp(d->releases[i].id, release) == 0) {
+            return d->releases[i].item->version > 1;
+        }
+    }
+    return false;
+}
+
+static void add_attempt(struct deployment *d, const struct kv_item *item)
+{
+    const struct bytes attempt = record_field(item->value, "attempt");
+    const struct bytes error = record_field(item->value, "error");
+    struct deployment_failure f = {.release.item = item};
+    (void)record_id(record_field(item->value, "release"), f.release.id,
+                    sizeof f.release.id);
+    record_message(record_field(item->value, "message"), f.message);
+    record_printable(error.size > 0 ? error : bytes_of(UNFINISHED), f.error,
+                     sizeof f.error);
+    const bool is_last =
+        d->failed.item != NULL &&
+        bytes_equal(attempt, record_field(d->failed.item->value, "attempt"));
+    const bool is_running = bytes_equal(attempt, bytes_of(d->running_attempt));
+    if (is_last) {
+        memcpy(d->failed_message, f.message, sizeof f.message);
+    } else if (error.size > 0 ||
+               (!is_running && !was_deployed(d, f.release.id))) {
+        d->earlier[d->earlier_count++] = f;
+    }
+}
+
+/* These have the rights of the messages, which the user may lack. */
+static enum status read_attempts(struct inventory c, struct deployment *d,
+                                 struct fault *reterr)
+{
+    struct inventory_keys keys;
+    enum status st = inventory_attempts(c, &d->arena, &keys, reterr);
+    if (st != ST_OK) {
+        return st == ST_DENIED ? ST_OK : st;
+    }
+    d->earlier =
+        arena_new(&d->arena, INVENTORY_ATTEMPTS_MAX, sizeof *d->earlier);
+    const size_t prefix_size = inventory_folder(c, &d->arena, "").key.size;
+    for (size_t i = 0;
+         st == ST_OK && i < keys.count && i < INVENTORY_ATTEMPTS_MAX; i++) {
+        const struct kv_item *item;
+        const char *name =
+            arena_text(&d->arena, bytes_after(keys.items[i].key, prefix_size));
+        st = inventory_key(c, name, &d->arena, &item, reterr);
+        if (st == ST_OK && item != NULL) {
+            add_attempt(d, item);
+        }
+    }
+    return st;
+}
+
 enum status deployment_read(struct inventory c, struct deployment *ret,
                             struct fault *reterr)
 {
@@ -89,7 +149,8 @@ enum status deployment_read(struct inventory c, struct deployment *ret,
     for (size_t i = 0; i < ret->releases_count; i++) {
         ret->messages[i] = read_message(c, ret->releases[i].id, &ret->arena);
     }
-    st = inventory_fleet(c, &ret->fleet, reterr);
+    st = read_attempts(c, ret, reterr);
+    st = st == ST_OK ? inventory_fleet(c, &ret->fleet, reterr) : st;
     ret->agents =
         arena_new(&ret->arena, ret->fleet.count + 1, sizeof *ret->agents);
     return st;
@@ -118,8 +179,9 @@ static enum agent_presence presence_in(const struct service_row *row)
         return strcmp(row->code, SERVICE_UNHEALTHY_CODE) == 0 ? AGENT_RUNNING
                                                               : AGENT_FAILING;
     }
-    return strcmp(row->state, "running") == 0 ? AGENT_RUNNING
-                                              : AGENT_UNREPORTED;
+    return strcmp(row->state, "running") == 0   ? AGENT_RUNNING
+           : strcmp(row->state, "stopped") == 0 ? AGENT_STOPPED
+                                                : AGENT_UNREPORTED;
 }
 
 void deployment_find_agents(struct deployment *d, const char *service,
@@ -144,7 +206,7 @@ void deployment_find_agents(struct deployment *d, const char *service,
 
 const char *agent_presence_text(enum agent_presence presence)
 {
-    static const char *const texts[] = {"", "running", "failing",
+    static const char *const texts[] = {"", "running", "failing", "stopped",
                                         "not reported"};
     return texts[presence];
 }
@@ -170,4 +232,12 @@ const char *deployment_condition(const struct deployment *d, size_t machine)
         }
     }
     return "ok";
+}
+
+bool deployment_may_be_outdated(const struct deployment *d, size_t machine)
+{
+    const enum report_state state = d->fleet.machines[machine].report.state;
+    const bool is_at_work = state == REPORT_CHECKING ||
+                            state == REPORT_CHECKED || state == REPORT_RUNNING;
+    return is_at_work && d->agents[machine] == AGENT_UNKNOWN;
 }

@@ -18,7 +18,14 @@ enum agent_presence {
     AGENT_UNKNOWN,
     AGENT_RUNNING,
     AGENT_FAILING,
+    AGENT_STOPPED,
     AGENT_UNREPORTED
+};
+
+/* An attempt that has ended without making its release stable. */
+struct deployment_failure {
+    struct deployment_pointer release;
+    char error[REPORT_ERROR_SIZE], message[RELEASE_MESSAGE_SIZE];
 };
 
 struct deployment {
@@ -26,6 +33,11 @@ struct deployment {
     /* The last attempt, if it has ended without making its release stable. */
     struct deployment_pointer failed;
     char failure[REPORT_ERROR_SIZE];
+    char failed_message[RELEASE_MESSAGE_SIZE];
+    /* The failures before that one, the newest first. */
+    struct deployment_failure *earlier;
+    size_t earlier_count;
+    char running_attempt[ATTEMPT_ID_SIZE]; /* that of the trial, or "" */
     size_t machines_on_trial;
     struct stored_release *releases;
     const char **messages; /* by release */
@@ -48,5 +60,8 @@ const char *agent_presence_text(enum agent_presence presence);
 /* Returns the most important fact about a machine. That is "ok" only if its
  * agent is known to run, and "as last reported" if nothing else is wrong. */
 const char *deployment_condition(const struct deployment *d, size_t machine);
+/* Whether the condition describes work that the agent may have abandoned, since
+ * it is not known to run. */
+bool deployment_may_be_outdated(const struct deployment *d, size_t machine);
 
 #endif

@@ -60,6 +60,11 @@ static void add_machine(struct json_writer *w, const struct deployment *d,
     json_add_optional(w, "name", m->name);
     json_add_optional(w, "release", m->report.release);
     json_add_optional(w, "condition", deployment_condition(d, index));
+    scoped_buf text = {0};
+    buf_printf(&text, "%s%s", deployment_condition(d, index),
+               deployment_may_be_outdated(d, index) ? ", as last reported"
+                                                    : "");
+    json_add_optional(w, "text", buf_text(&text));
     json_add_int(w, "time", m->time_ns);
     json_add_optional(w, "error", m->report.error);
     json_add_optional(w, "unhealthy", m->report.unhealthy);
@@ -73,6 +78,16 @@ static void add_deployment(struct json_writer *w, const struct deployment *d)
     add_pointer(w, "trial", &d->trial);
     add_pointer(w, "failed", &d->failed);
     json_add_optional(w, "failure", d->failure);
+    json_add_optional(w, "failed_message", d->failed_message);
+    json_open_array(w, "earlier_failures");
+    for (size_t i = 0; i < d->earlier_count; i++) {
+        const struct deployment_failure *f = &d->earlier[i];
+        open_release(w, NULL, f->release.id, f->release.item);
+        json_add_optional(w, "message", f->message);
+        json_add_optional(w, "error", f->error);
+        json_close(w);
+    }
+    json_close(w);
     json_add_uint(w, "machines_on_trial", d->machines_on_trial);
     json_open_array(w, "releases");
     for (size_t i = 0; i < d->releases_count; i++) {

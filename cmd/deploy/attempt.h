@@ -14,7 +14,7 @@ struct attempt {
 
     /* The fields below are private to attempt.c. */
     struct service *service;
-    struct bytes trial_key, release_key;
+    struct bytes trial_key, release_key, own_key;
     struct lease_keeper lease;
     int64_t lease_id; /* it stays set when the lease ends */
     int64_t trial_revision;
@@ -30,10 +30,11 @@ enum status attempt_begin(struct attempt *t, struct service *c,
 /* Stores the archive, unless an intact copy is stored already. */
 enum status attempt_upload(struct attempt *t, struct bytes archive,
                            struct fault *reterr) MUST_USE;
-/* Records the attempt in the key `attempt`, which only a commit deletes.
- * `error` is the reason why it has failed, or "" at its beginning. */
-enum status attempt_record(struct attempt *t, const char *error,
-                           struct fault *reterr) MUST_USE;
+/* Records the attempt in the key `attempt`, which only a commit deletes, and
+ * with its message in a key that outlasts later attempts. `error` is the reason
+ * why it has failed, or "" at its beginning. */
+enum status attempt_record(struct attempt *t, const char *message,
+                           const char *error, struct fault *reterr) MUST_USE;
 /* Begins the deployment's next step, in which `machines` run the release. */
 enum status attempt_advance(struct attempt *t, struct bytes machines,
                             struct fault *reterr) MUST_USE;
