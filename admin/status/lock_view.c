@@ -6,21 +6,50 @@
 
 #define RECORDS_PER_READ 64
 #define CLAIMS_SIZE_MAX  ((size_t)32 << 20)
+/* Of that, the claims that the user may not read take at most this much, once
+ * for queues and once for files. So other users' locks cannot displace the
+ * user's own. They are read at all because a readable lock may wait for one
+ * below it, and a locked file may have been moved to a readable name. */
+#define FOREIGN_SIZE_MAX ((size_t)4 << 20)
 
 /* --- reading the claims --- */
 
-/* Returns false at the first key whose claims do not fit, and omits those. */
-static bool add_claims(struct lock_claims *claims,
-                       const struct kv_range_result *r)
+static bool may_read(struct view_reader from, struct bytes key)
+{
+    return from.may_read == NULL || from.may_read(from.arg, key);
+}
+
+/* Returns false, and omits the key's claims, if they do not fit. */
+static bool add_claims(struct lock_claims *claims, const struct kv_item *item)
+{
+    const size_t count = claims->count;
+    lock_claims_add(claims, item);
+    if (claims->size > CLAIMS_SIZE_MAX) {
+        claims->count = count;
+        claims->is_partial = true;
+        return false;
+    }
+    return true;
+}
+
+/* Returns false at the first readable record that does not fit. */
+static bool add_page_of_records(struct view_reader from,
+                                const struct kv_range_result *r,
+                                size_t *foreign_size,
+                                struct lock_claims *claims)
 {
     for (size_t i = 0; i < r->items_count; i++) {
-        const size_t count = claims->count;
-        lock_claims_add(claims, &r->items[i]);
-        if (claims->size > CLAIMS_SIZE_MAX) {
-            claims->count = count;
-            claims->is_partial = true;
+        const struct kv_item *item = &r->items[i];
+        const bool is_foreign = !may_read(from, item->key) &&
+                                !may_read(from, kv_lock_name(item->value));
+        const size_t size = claims->size;
+        if (is_foreign && *foreign_size > FOREIGN_SIZE_MAX) {
+            continue;
+        }
+        if (!add_claims(claims, item)) {
             return false;
         }
+        *foreign_size += is_foreign ? claims->size - size : 0;
     }
     return true;
 }
@@ -37,6 +66,7 @@ static enum status add_records(struct view_reader from,
     struct kv_range_result r;
     int64_t revision;
     enum status st;
+    size_t foreign_size = 0;
     scoped_buf first = {0};
     buf_append(&first, KV_LOCKS_PREFIX);
     do {
@@ -46,14 +76,16 @@ static enum status add_records(struct view_reader from,
             .count_bounded = true,
             .authors = true};
         st = from.range(from.arg, spec, &r, &revision);
-    } while (add_claims(claims, &r) && view_next_page(&r, &first));
+    } while (add_page_of_records(from, &r, &foreign_size, claims) &&
+             view_next_page(&r, &first));
     return omit_denied(st, claims);
 }
 
 struct entries {
     struct arena arena;
-    struct buf keys; /* as struct bytes */
-    size_t size;     /* of all keys */
+    struct buf keys;     /* as struct bytes */
+    size_t size;         /* of all keys */
+    size_t foreign_size; /* of the claims that the user may not read */
 };
 
 static enum status find_entries(struct view_reader from, int64_t lease,
@@ -62,12 +94,19 @@ static enum status find_entries(struct view_reader from, int64_t lease,
     struct kv_lease_result found;
     const enum status st = from.lease(from.arg, lease, &found);
     for (size_t i = 0; i < found.keys_count; i++) {
-        if (lock_claims_is_entry(found.keys[i], lease)) {
-            const struct bytes key = arena_copy(&to->arena, found.keys[i]);
-            buf_append(&to->keys,
-                       (struct bytes){(const uint8_t *)&key, sizeof key});
-            to->size += sizeof key + key.size;
+        if (!lock_claims_is_entry(found.keys[i], lease)) {
+            continue;
         }
+        if (!may_read(from, found.keys[i])) {
+            to->foreign_size += sizeof(struct lock_claim) + found.keys[i].size;
+            if (to->foreign_size > FOREIGN_SIZE_MAX) {
+                continue;
+            }
+        }
+        const struct bytes key = arena_copy(&to->arena, found.keys[i]);
+        buf_append(&to->keys,
+                   (struct bytes){(const uint8_t *)&key, sizeof key});
+        to->size += sizeof key + key.size;
         if (to->size > CLAIMS_SIZE_MAX) {
             return ST_TOO_MANY;
         }
@@ -75,8 +114,8 @@ static enum status find_entries(struct view_reader from, int64_t lease,
     return st;
 }
 
-/* Without all entries, a waiter would be taken for the holder. So this fails if
- * they do not fit. */
+/* Without all entries of a lock, a waiter would be taken for the holder. So
+ * this fails if they do not fit. */
 static enum status add_entries(struct view_reader from,
                                const struct entries *entries,
                                struct lock_claims *claims)
@@ -95,7 +134,9 @@ static enum status add_entries(struct view_reader from,
                                            .authors = true,
                                            .serializable = true};
         st = omit_denied(from.range(from.arg, spec, &r, &revision), claims);
-        st = add_claims(claims, &r) ? st : ST_TOO_MANY;
+        if (r.items_count > 0 && !add_claims(claims, &r.items[0])) {
+            st = ST_TOO_MANY;
+        }
     }
     return st;
 }

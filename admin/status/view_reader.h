@@ -20,6 +20,9 @@ struct view_reader {
      * user's rights, differ only in these keys. May be NULL. */
     void (*announce)(void *arg, const struct bytes *keys, size_t count);
     void *arg;
+    /* Whether the view's user may read the key. It is NULL if the reads have
+     * that user's rights anyway. It leaves the borrowed results alone. */
+    bool (*may_read)(void *arg, struct bytes key);
 };
 
 /* If the range has more keys, stores the key to continue at in *ret. */
