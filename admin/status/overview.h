@@ -71,8 +71,8 @@ struct problem {
     enum severity severity;
     const char *code, *text;
     const char *fix; /* "" for a note that only says what was not checked */
-    /* If set, the other machines' reports of this code for that service repeat
-     * this problem, and are left out. */
+    /* The share that it is about, or NULL. The other machines' reports of this
+     * code for that share repeat this problem, and are left out. */
     const char *service;
     const char *paths; /* all that it is about, separated by tabs, or NULL */
 };

@@ -60,6 +60,8 @@ static void put_groups(struct json_writer *w, const struct overview *o)
         json_add_optional(w, "name", g->row.name);
         json_add_optional(w, "state", g->row.state);
         json_add_optional(w, "code", g->row.code != NULL ? g->row.code : "");
+        json_add_optional(w, "state_text", service_state_text(g->row.state));
+        json_add_optional(w, "text", g->text);
         json_add_optional(w, "fix", g->fix);
         json_add_int(w, "count", (int64_t)g->count);
         json_open_array(w, "machines");
@@ -136,6 +138,7 @@ void overview_write_json(const struct overview *o, struct buf *to)
         json_add_optional(w, "code", p->code);
         json_add_optional(w, "text", p->text);
         json_add_text(w, "fix", bytes_of(p->fix));
+        json_add_optional(w, "share", p->service != NULL ? p->service : "");
         json_open_array(w, "paths");
         for (const char *at = p->paths; at != NULL && *at != '\0';) {
             const size_t size = strcspn(at, "\t");

@@ -1,11 +1,13 @@
 #include "admin/status/service_groups.h"
 
+#include "admin/status/share_problem.h"
 #include "lib/base/quote.h"
 #include "lib/base/text.h"
 
 /* These bound the output, whatever the machines report. */
-#define GROUPS_MAX   2000
-#define PROBLEMS_MAX 10
+#define GROUPS_MAX     2000
+#define PROBLEMS_MAX   10
+#define NAMES_SIZE_MAX 1000
 
 /* The last row stands for all other codes. */
 static const struct failure {
@@ -62,6 +64,98 @@ static const char *fix_of(struct arena *arena, const struct service_row *row)
     return arena_text(arena, buf_bytes(&fix));
 }
 
+/* --- describing the failures --- */
+
+size_t service_group_names(const struct overview *o,
+                           const struct service_group *g,
+                           const struct machine_row *except, struct buf *to)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < g->count; i++) {
+        if (g->machines[i] != except && count++ < o->names_max) {
+            buf_printf(to, "%s%s", count > 1 ? ", " : "", g->machines[i]->name);
+        }
+    }
+    if (count > o->names_max) {
+        buf_printf(to, " and %zu more", count - o->names_max);
+    }
+    return count;
+}
+
+static const char *noun_of(const char *kind)
+{
+    static const char *const nouns[][2] = {{"agent", "the agent of "},
+                                           {"leader", "the elected service "},
+                                           {"mount", "the mount at "},
+                                           {"register", "the registration of "},
+                                           {"render", "the rendered file "}};
+    for (size_t i = 0; i < count_of(nouns); i++) {
+        if (strcmp(nouns[i][0], kind) == 0) {
+            return nouns[i][1];
+        }
+    }
+    return "";
+}
+
+/* Returns false unless the row has the summary of a share that explains it. */
+static bool describe_share(struct arena *arena, struct service_group *g,
+                           const char *machines)
+{
+    for (enum share_difference kind = 0;
+         g->row.summary != NULL && kind < DIFFERENCES; kind++) {
+        struct share_problem p = {
+            .kind = kind, .share = g->row.name, .machines = machines};
+        if (strcmp(share_difference_code(kind), g->row.code) == 0 &&
+            share_problem_parse(arena, g->row.summary, &p)) {
+            g->text = share_problem_text(arena, &p);
+            g->fix = g->placed_fix = share_problem_fix(arena, &p);
+            return true;
+        }
+    }
+    return false;
+}
+
+static void put_subject(struct buf *to, const struct service_row *row)
+{
+    buf_printf(to, "%s%s %s", noun_of(row->kind), row->name,
+               failure_of(row->code)->verb);
+}
+
+/* Sets the group's texts. Returns false if it has no machine but `except`. */
+static bool describe_failure(struct overview *o, struct service_group *g,
+                             const struct machine_row *except)
+{
+    scoped_buf names = {0}, text = {0}, fix = {0};
+    const size_t count = service_group_names(o, g, except, &names);
+    if (names.size > NAMES_SIZE_MAX) {
+        names.size = NAMES_SIZE_MAX;
+    }
+    if (!describe_share(&o->arena, g, buf_text(&names))) {
+        put_subject(&text, &g->row);
+        buf_printf(&text, " on %s", buf_text(&names));
+        g->text = arena_text(&o->arena, buf_bytes(&text));
+        g->fix = fix_of(&o->arena, &g->row);
+        buf_printf(&fix, "on %s, %s",
+                   count == 1 ? buf_text(&names) : "each of them", g->fix);
+        g->placed_fix = arena_text(&o->arena, buf_bytes(&fix));
+    }
+    return count > 0;
+}
+
+const char *service_state_text(const char *state)
+{
+    static const char *const texts[][2] = {
+        {SERVICE_HOLDING, "holding back a change"},
+        {SERVICE_UNCONFIRMED, "possibly failing"},
+        {SERVICE_UNREPORTED, "not reported"}};
+    for (size_t i = 0; i < count_of(texts); i++) {
+        if (strcmp(state, texts[i][0]) == 0) {
+            return texts[i][1];
+        }
+    }
+    return state;
+}
+
 /* --- merging the reports --- */
 
 /* A row is parsed only when it is first seen, so a uniform fleet is cheap. */
@@ -74,10 +168,9 @@ static void add_row(struct arena *arena, struct omap *groups, struct bytes text,
         if (!service_row_parse(arena, text, &added->row)) {
             return;
         }
-        added->fix = "";
+        added->text = added->fix = added->placed_fix = "";
         if (added->row.code != NULL) {
             added->row.code = failure_of(added->row.code)->code;
-            added->fix = fix_of(arena, &added->row);
         }
         n = &added->node;
         n->key = text;
@@ -140,53 +233,30 @@ void service_groups_gather(struct overview *o)
     for (enum rank rank = RANK_FAILURE; rank <= RANK_REST; rank++) {
         list_groups(o, &groups, rank);
     }
-}
-
-/* --- describing the failures --- */
-
-size_t service_group_names(const struct overview *o,
-                           const struct service_group *g,
-                           const struct machine_row *except, struct buf *to)
-{
-    size_t count = 0;
-    for (size_t i = 0; i < g->count; i++) {
-        if (g->machines[i] != except && count++ < o->names_max) {
-            buf_printf(to, "%s%s", count > 1 ? ", " : "", g->machines[i]->name);
+    for (size_t i = 0; i < o->groups_count; i++) {
+        if (o->groups[i].row.code != NULL) {
+            (void)describe_failure(o, &o->groups[i], NULL);
         }
     }
-    if (count > o->names_max) {
-        buf_printf(to, " and %zu more", count - o->names_max);
-    }
-    return count;
 }
 
-static const char *noun_of(const char *kind)
-{
-    static const char *const nouns[][2] = {{"agent", "the agent of "},
-                                           {"leader", "the elected service "},
-                                           {"mount", "the mount at "},
-                                           {"register", "the registration of "},
-                                           {"render", "the rendered file "}};
-    for (size_t i = 0; i < count_of(nouns); i++) {
-        if (strcmp(nouns[i][0], kind) == 0) {
-            return nouns[i][1];
-        }
-    }
-    return "";
-}
+/* --- adding them as problems --- */
 
 /* elected_services.c warns of most failures of elected services, and each
  * machine of a share warns of a change that is held back. */
-static bool is_known(const struct overview *o, const struct service_row *row,
-                     const struct buf *subject)
+static bool is_known(const struct overview *o, const struct service_group *g)
 {
+    scoped_buf subject = {0};
     bool is_found = false;
+    put_subject(&subject, &g->row);
     for (size_t i = 0; i < o->problems_count; i++) {
         const struct problem *p = &o->problems[i];
         is_found |= strcmp(p->code, "elected_service_failed") == 0 &&
-                    bytes_starts_with(bytes_of(p->text), buf_bytes(subject));
-        is_found |= strcmp(p->code, row->code) == 0 && p->service != NULL &&
-                    strcmp(p->service, row->name) == 0;
+                    bytes_starts_with(bytes_of(p->text), buf_bytes(&subject));
+        is_found |= strcmp(p->code, g->row.code) == 0 && p->service != NULL &&
+                    strcmp(p->service, g->row.name) == 0;
+        is_found |=
+            strcmp(p->text, g->text) == 0 && strcmp(p->fix, g->placed_fix) == 0;
     }
     return is_found;
 }
@@ -196,20 +266,16 @@ void service_groups_diagnose(struct overview *o, enum severity severity,
 {
     size_t added = 0;
     for (size_t i = 0; i < o->groups_count && added < PROBLEMS_MAX; i++) {
-        const struct service_group *g = &o->groups[i];
-        scoped_buf subject = {0}, names = {0};
-        if (g->row.code == NULL) {
+        struct service_group others = o->groups[i];
+        if (others.row.code == NULL || !describe_failure(o, &others, except) ||
+            is_known(o, &others)) {
             continue;
         }
-        const size_t count = service_group_names(o, g, except, &names);
-        buf_printf(&subject, "%s%s %s", noun_of(g->row.kind), g->row.name,
-                   failure_of(g->row.code)->verb);
-        if (count > 0 && !is_known(o, &g->row, &subject)) {
-            overview_add_problem(
-                o, severity, SERVICE_FAILED_CODE, "%s on %.2000s\non %s, %s",
-                buf_text(&subject), buf_text(&names),
-                count == 1 ? buf_text(&names) : "each of them", g->fix);
-            added++;
-        }
+        struct problem *p =
+            overview_add_problem(o, severity, SERVICE_FAILED_CODE, "%s\n%s",
+                                 others.text, others.placed_fix);
+        p->service =
+            strcmp(others.row.kind, "share") == 0 ? others.row.name : NULL;
+        added++;
     }
 }

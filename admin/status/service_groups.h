@@ -15,7 +15,9 @@ struct service_group {
     struct service_row row;
     const struct machine_row **machines;
     size_t count, capacity;
-    const char *fix; /* "" unless the row is a failure */
+    /* These are "" unless the row is a failure. */
+    const char *text, *fix;
+    const char *placed_fix; /* it also says on which machines to act */
 };
 
 /* Fills o->groups. Those of a service are adjacent, and failures come first. */
@@ -31,6 +33,8 @@ size_t service_group_names(const struct overview *o,
                            const struct service_group *g,
                            const struct machine_row *except, struct buf *to);
 
+/* Words a row's state, as in "possibly failing". */
+const char *service_state_text(const char *state);
 /* Words a row's code, as in "has failed to reload". */
 const char *service_failure_verb(const char *code);
 

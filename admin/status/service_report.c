@@ -8,7 +8,8 @@
 
 #define NAME_CHARACTERS                                                        \
     "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789:_.-@/\\"
-#define NAME_SIZE_MAX 255
+#define NAME_SIZE_MAX    255
+#define SUMMARY_SIZE_MAX 300
 
 static const char kinds[] = "agent,leader,mount,register,render,share";
 static const char states[] =
@@ -28,6 +29,18 @@ static void put_name(struct buf *to, const char *name)
     }
 }
 
+/* A long one is left out, so that it displaces no other service's row. */
+static void put_summary(struct buf *to, const char *summary)
+{
+    if (summary[0] == '\0' || strlen(summary) > SUMMARY_SIZE_MAX) {
+        return;
+    }
+    buf_append_byte(to, ',');
+    for (; *summary != '\0'; summary++) {
+        buf_append_byte(to, *summary == ' ' ? ',' : (uint8_t)*summary);
+    }
+}
+
 static void put_row(struct buf *to, const struct service_row *row)
 {
     buf_puts(to, to->size > 0 ? " " : "");
@@ -40,6 +53,7 @@ static void put_row(struct buf *to, const struct service_row *row)
         buf_printf(to, "%s,%s,", holds ? SERVICE_HOLDING : SERVICE_FAILING,
                    row->code);
         put_name(to, row->culprit);
+        put_summary(to, row->summary != NULL ? row->summary : "");
     }
 }
 
@@ -142,6 +156,7 @@ bool service_row_parse(struct arena *arena, struct bytes text,
         strcmp(ret->state, SERVICE_HOLDING) == 0) {
         ret->code = take(&rest);
         ret->culprit = take(&rest);
+        ret->summary = rest;
     }
     return service_name_is_valid(ret->name) &&
            comma_list_has(kinds, ret->kind, strlen(ret->kind)) &&

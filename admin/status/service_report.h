@@ -4,8 +4,9 @@
  *   /cluster,mount,mounted nginx,share,failing,reload_failed,nginx
  *
  * A row has a name, a kind and a state. A failing or holding one also has a
- * code, and the unit to restart. There is no free text, and the reader words
- * the fix. An empty line means that there is no report. */
+ * code, and the unit to restart, and that of a share may end with its summary
+ * (share_problem.h). There is no free text, and the reader words the fix. An
+ * empty line means that there is no report. */
 #ifndef ADMIN_STATUS_SERVICE_REPORT_H
 #define ADMIN_STATUS_SERVICE_REPORT_H
 
@@ -35,6 +36,7 @@ struct service_row {
     const char *unit, *kind, *name, *state;
     const char *code;    /* NULL unless the row is a failure */
     const char *culprit; /* the unit to restart after the repair */
+    const char *summary; /* of a share that has a failure; may be NULL */
     bool may_pass;       /* the failure is normal during a start */
 };
 

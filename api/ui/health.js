@@ -27,6 +27,12 @@ export async function readMetrics(signal) {
   return { at: performance.now(), get: name => found.get(name) ?? 0, found };
 }
 
+// The errors of a member's status are in etcd's words.  These are the words of `keelfs status`.
+const ALARMS = [[/no leader/, "no leader"], [/alarm:NOSPACE/, "the store is full, and accepts only deletes"],
+  [/alarm:CORRUPT/, "a member's data differs from that of the others"]];
+export const alarmsOf = status =>
+  [...new Set((status?.errors ?? []).map(text => ALARMS.find(([pattern]) => pattern.test(text))?.[1] ?? text.replace(/^etcdserver: /, "")))];
+
 export const hex = id => BigInt(id).toString(16);
 
 export const isConnected = (member, metrics) => [...metrics.found].some(([name, value]) =>

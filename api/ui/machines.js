@@ -33,15 +33,21 @@ const problemLine = p => el(p.severity === "note" ? "p.state" : "p.wrong", {},
   el("strong", {}, `${p.severity[0].toUpperCase()}${p.severity.slice(1)}: ${p.text}.`), ` Fix: ${p.fix}`);
 
 const KINDS = { leader: "election", register: "registration", render: "rendered file" };
-const STATES = { holding: "holding back a change", unconfirmed: "possibly failing", unreported: "not reported" };
 const MARKS = { failing: ".ill", holding: ".ill", running: ".well", mounted: ".well", leading: ".well", standby: ".well" };
+
+export const stateOf = s => el(`span.health${MARKS[s.state] ?? ""}`, {}, s.state_text ?? s.state);
+export const machineNames = s => s.machines.join(", ") + (s.count > s.machines.length ? ` and ${s.count - s.machines.length} more` : "");
+
+// In the fix of a service, each command follows a colon and ends its clause.  A click selects it.
+const COMMAND = /(?<=: )((?:keelfs|systemctl|journalctl) (?:'[^']*'|\\.|[^;'])*)/;
+export const fixOf = fix => fix.split(COMMAND).map((part, i) => (i % 2 === 1 ? el("code.command", {}, part) : part));
 
 const serviceRow = s => el("tr", {},
   el("th", { scope: "row" }, s.name ?? "all others"),
   el("td.whole", {}, s.name ? KINDS[s.kind] ?? s.kind : "–"),
-  el("td", {}, el(`span.health${MARKS[s.state] ?? ""}`, {}, STATES[s.state] ?? s.state)),
-  el("td", {}, s.machines.join(", "), s.count > s.machines.length ? ` and ${s.count - s.machines.length} more` : ""),
-  el("td", {}, s.fix ?? "–"));
+  el("td", {}, stateOf(s)),
+  el("td", {}, machineNames(s)),
+  el("td", {}, s.fix ? fixOf(s.fix) : "–"));
 
 // A member has no name until it has started, but its peer URL has the machine's host.
 const hostOf = address => address.replace(/^\w+:\/\//, "").replace(/:\d+$/, "");

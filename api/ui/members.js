@@ -3,7 +3,7 @@
 import { call } from "./api.js";
 import { Follower } from "./current.js";
 import { count, el, redraw, size, table } from "./dom.js";
-import { hex, isConnected, readMetrics } from "./health.js";
+import { alarmsOf, hex, isConnected, readMetrics } from "./health.js";
 import { MachinesSection } from "./machines.js";
 import { checkStatus } from "./status.js";
 
@@ -84,7 +84,7 @@ function memberRow(member, status, metrics) {
   const n = metrics.get(`${trips}_count{To="${id}"}`);
   const roles = [member.ID === status.leader ? "leader" : member.isLearner ? "learner" : status.leader ? "follower" : "voter", self ? "this member" : null];
   const isWell = self ? status.leader !== undefined && !status.errors : isConnected(member, metrics);
-  const health = self ? (isWell ? "serving" : status.errors?.join(", ") || "no leader")
+  const health = self ? (isWell ? "serving" : alarmsOf(status).join(", ") || "no leader")
     : isWell ? `connected${n > 0 ? `, round trip ${milliseconds(metrics.get(`${trips}_sum{To="${id}"}`) / n)}` : ""}` : "not connected";
   return el("tr", {},
     el("th", { scope: "row" }, member.name || "not started yet", " ", el("code", {}, id)),
@@ -114,7 +114,7 @@ export class MembersView {
     redraw(this.table, table("Members", ["Name", "Role", "Seen from here", "Client URLs"],
       unlisted.map(member => memberRow(member, status, metrics))));
     this.members.hidden = unlisted.length === 0;
-    redraw(this.alarms, status.errors ? el("p.wrong", {}, status.errors.join(", ")) : null);
+    redraw(this.alarms, status.errors ? el("p.wrong", {}, alarmsOf(status).join(", ")) : null);
     redraw(this.state, `keelfs, API ${status.version}; revision ${status.header.revision}, term ${status.raftTerm ?? 0}; ${
       size(status.dbSizeInUse ?? 0)} used, ${quota > 0 ? `quota ${size(quota)}` : "no quota"}; ${
       count(metrics.get("etcd_debugging_mvcc_watcher_total"), "watcher")}`);

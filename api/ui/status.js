@@ -3,7 +3,8 @@
 import { call, cluster, isNobody, session, setQuorum } from "./api.js";
 import { refreshAll } from "./current.js";
 import { button, count, el, redraw } from "./dom.js";
-import { health, updateHealth } from "./health.js";
+import { alarmsOf, health, updateHealth } from "./health.js";
+import { fixOf } from "./machines.js";
 
 const PERIOD = 2000; // ms
 const TIMEOUT = 5000; // ms
@@ -14,7 +15,7 @@ let isAsleep = false; // the tab was hidden, and has had no response since
 let namedMember = null;
 let timer = null;
 
-const details = () => el("a", { href: "#/members" }, "Details");
+const details = problem => el("a", { href: problem?.share ? "#/shares" : "#/members" }, "Details");
 const signIn = () => session.signIn().catch(() => {});
 
 // Why the page shows old data, as [title, text, control]; or null.
@@ -28,14 +29,15 @@ function outage() {
     return session.isLink ? ["The member or 'keelfs ui' does not respond.", `${old}. If that command has ended, close this tab.`]
       : ["This member does not respond.", `${old}, and keeps retrying.`];
   }
+  const cause = health.problems.find(problem => problem.code === "no_quorum")?.text.replace(/^no quorum: /, "");
   return cluster.hasQuorum ? null
-    : ["No quorum.", `This page shows the member's own replica${status ? ` at revision ${status.header.revision}` : ""}, ` +
+    : [cause ? `No quorum: ${cause}.` : "No quorum.", `This page shows the member's own replica${status ? ` at revision ${status.header.revision}` : ""}, ` +
       "which may be out of date. Editing is disabled until the quorum returns.", details()];
 }
 
 function warning() {
   // Alarms are among the problems that `keelfs status` finds.
-  const alarms = health.machines ? [] : (status?.errors ?? []).map(text => ({ severity: "critical", text }));
+  const alarms = health.machines ? [] : alarmsOf(status).map(text => ({ severity: "critical", text }));
   const problems = ["critical", "warning"].flatMap(severity =>
     [...alarms, ...health.problems].filter(problem => problem.severity === severity))
     .concat(health.problems.filter(problem => problem.code === "service_failed"));
@@ -45,13 +47,15 @@ function warning() {
   const severity = problems[0]?.severity;
   const title = severity === "critical" ? "Critical:" : severity === "note" && warnings.length === 0 ? "Note:"
     : text === status?.quotaWarning ? "Quota warning:" : "Warning:";
-  return text ? [title, text, problems.length > 0 ? details() : null] : [];
+  // A typo in a share is repaired with one command, so the banner has it.
+  const fix = problems[0]?.share ? [". Fix: ", ...fixOf(problems[0].fix)] : [];
+  return text ? [title, [text, ...fix], problems.length > 0 ? details(problems[0]) : null] : [];
 }
 
 function draw() {
   const [title, text, control] = outage() ?? warning();
   document.getElementById("main").classList.toggle("old", isAsleep || !!outage());
-  redraw(document.getElementById("banner"), title ? [el("strong", {}, title), " ", text, " ", control] : []);
+  redraw(document.getElementById("banner"), title ? [el("strong", {}, title), " ", text, " ", control].flat() : []);
 }
 
 // `keelfs ui` or a proxy may turn to another member.

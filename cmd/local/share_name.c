@@ -6,8 +6,6 @@
 #include "cmd/local/units.h"
 #include "lib/base/text.h"
 
-#define PREFIX "path--"
-
 bool share_name_of_path(const char *path, struct buf *to)
 {
     scoped_buf name = {0};
@@ -15,7 +13,7 @@ bool share_name_of_path(const char *path, struct buf *to)
     if (*first == '\0' || fnmatch("*/.?(.)?(/*)", path, FNM_EXTMATCH) == 0) {
         return false;
     }
-    buf_puts(&name, PREFIX);
+    buf_puts(&name, SHARE_PATH_PREFIX);
     for (const char *at = first; *at != '\0'; at++) {
         const unsigned char c = (unsigned char)*at;
         /* Commands drop the suffix ".service" from a name. */
@@ -30,27 +28,4 @@ bool share_name_of_path(const char *path, struct buf *to)
         }
     }
     return unit_parse_name(buf_text(&name), to);
-}
-
-bool share_name_is_path(const char *name)
-{
-    return strncmp(name, PREFIX, strlen(PREFIX)) == 0;
-}
-
-const char *share_name_put_argument(const char *name, struct buf *to)
-{
-    if (!share_name_is_path(name)) {
-        buf_puts(to, name);
-        return buf_text(to);
-    }
-    for (const char *at = name + strlen(PREFIX) - 1; *at != '\0'; at++) {
-        if (fnmatch("\\\\x[[:xdigit:]][[:xdigit:]]*", at, 0) == 0) {
-            buf_append_byte(to, (uint8_t)(16 * text_hex_digit((uint8_t)at[2]) +
-                                          text_hex_digit((uint8_t)at[3])));
-            at += 3;
-        } else {
-            buf_append_byte(to, *at == '-' ? '/' : (uint8_t)*at);
-        }
-    }
-    return buf_text(to);
 }

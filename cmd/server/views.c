@@ -2,6 +2,7 @@
 
 #include "admin/status/deployment_view.h"
 #include "admin/status/lock_view.h"
+#include "admin/status/share_view.h"
 #include "cmd/server/lock_names.h"
 #include "lib/kv/locks.h"
 
@@ -18,10 +19,17 @@ static enum status read_lease(void *arg, int64_t id,
     return api_view_lease(arg, id, ret);
 }
 
+static bool may_read(void *arg, struct bytes key)
+{
+    return api_view_may_read(arg, (struct kv_keys){.key = key}) == ST_OK;
+}
+
 static struct view_reader reader_of(struct api_view *v)
 {
-    return (struct view_reader){
-        .range = read_range, .lease = read_lease, .arg = v};
+    return (struct view_reader){.range = read_range,
+                                .lease = read_lease,
+                                .arg = v,
+                                .may_read = may_read};
 }
 
 /* Keeps the claims whose keys or lock records the caller may read. */
@@ -65,6 +73,13 @@ enum status views_write_locks(struct api_view *v, size_t limit, struct buf *to)
     }
     arena_fini(&claims.arena);
     return st;
+}
+
+enum status views_write_shares(struct api_view *v, const char *directory,
+                               struct buf *to)
+{
+    api_view_announce(v, (struct kv_keys){.key = bytes_of(directory)});
+    return share_view_write(reader_of(v), directory, to);
 }
 
 enum status views_write_deployment(struct api_view *v,

@@ -20,11 +20,14 @@
  *   change    "waiting" while a change awaits its trial, here or elsewhere;
  *             "paused" during a pause
  *   problems  the codes of the findings, separated by spaces
+ *   summary   the files that differ (admin/status/share_problem.h), or
+ *             "bystander" if only another machine's edit is held back
  *   reload    "ends" once a daemon has turned out to survive no reload
  *   UNIT, by-hand/UNIT, socket/UNIT  for a daemon that is down (daemons.h) */
-#define SHARE_STATE    "state"
-#define CHANGE_WAITING "waiting"
-#define CHANGE_PAUSED  "paused"
+#define SHARE_STATE       "state"
+#define CHANGE_WAITING    "waiting"
+#define CHANGE_PAUSED     "paused"
+#define SUMMARY_BYSTANDER "bystander"
 
 /* Only root may read this file, because it tells about the share's contents:
  *   findings  lines as those of owners_check(), which they include; each

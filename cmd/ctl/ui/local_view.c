@@ -4,6 +4,7 @@
 
 #include "admin/status/deployment_view.h"
 #include "admin/status/lock_view.h"
+#include "admin/status/share_view.h"
 #include "client/error.h"
 #include "client/message.h"
 #include "lib/base/fiber.h"
@@ -219,9 +220,15 @@ static enum status write_deployment(struct local_view *v,
 static void run(void *arg)
 {
     struct local_view *v = arg;
-    const struct view_reader from = {read_range, read_lease, announce, v};
-    v->status =
-        v->service.size == 0 ? write_locks(v, from) : write_deployment(v, from);
+    const struct view_reader from = {.range = read_range,
+                                     .lease = read_lease,
+                                     .announce = announce,
+                                     .arg = v};
+    const char *service = buf_text(&v->service);
+    v->status = service[0] == '\0' ? write_locks(v, from)
+                : service[0] == '/'
+                    ? share_view_write(from, service, &v->response)
+                    : write_deployment(v, from);
     v->state = VIEW_DONE;
     fiber_wait();
     must_not_reach("a finished view was resumed");

@@ -41,6 +41,7 @@ void trial_attrs_fini(struct trial_attrs *attrs)
 {
     free(attrs->others);
     buf_fini(&attrs->names);
+    buf_fini(&attrs->values);
     buf_fini(&attrs->own);
 }
 
@@ -175,20 +176,37 @@ static void parse_record(char *text, struct machine_record *ret)
     }
 }
 
+static const char *text_at(const struct buf *texts, size_t i)
+{
+    const char *text = (const char *)texts->data;
+    for (; i > 0; i--) {
+        text += strlen(text) + 1;
+    }
+    return text;
+}
+
+const char *trial_attrs_value(const struct trial_attrs *attrs, size_t i)
+{
+    must(i < attrs->others_count);
+    return text_at(&attrs->values, i);
+}
+
 /* A name has a hash of its value, so each value is read once. */
 static int read_record(const struct trial_attrs *old, int fd, const char *name,
-                       struct machine_record *ret)
+                       struct machine_record *ret, struct buf *values)
 {
-    char value[VALUE_SIZE];
+    char value[VALUE_SIZE] = "";
     size_t i = 0;
     registry_each (known, &old->names) {
         if (strcmp(known, name) == 0) {
             *ret = old->others[i];
+            add_name(values, trial_attrs_value(old, i));
             return 0;
         }
         i++;
     }
     const int error = strchr(name, '@') != NULL ? get(fd, name, value) : -1;
+    add_name(values, value);
     if (error == 0) {
         parse_record(value, ret);
     }
@@ -213,7 +231,7 @@ static int read_records(const struct trial_attrs *old, int fd,
             add_name(&ret->own, name);
             continue;
         }
-        error = read_record(old, fd, name, &record);
+        error = read_record(old, fd, name, &record, &ret->values);
         array_grow(ret->others, ret->others_count, capacity);
         ret->others[ret->others_count++] = record;
         add_name(&ret->names, name);
@@ -353,11 +371,8 @@ int trial_attrs_describe(const struct trial_attrs *attrs, const char *paths)
 int trial_attrs_drop_record(const struct trial_attrs *attrs, size_t i)
 {
     scoped_place home = open_home(attrs);
-    const char *name = (const char *)attrs->names.data;
     must(i < attrs->others_count);
-    for (; i > 0; i--) {
-        name += strlen(name) + 1;
-    }
+    const char *name = text_at(&attrs->names, i);
     return home.directory >= 0 && fremovexattr(home.directory, name) == 0
                ? 0
                : errno;

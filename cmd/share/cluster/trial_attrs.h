@@ -23,8 +23,9 @@ struct trial_attrs {
     struct verdict turn; /* the record of this machine's lane */
     struct machine_record *others;
     size_t others_count;
-    struct buf names; /* of the records, in that order, each with a NUL */
-    struct buf own;   /* likewise, of this machine's */
+    struct buf names;  /* of the records, in that order, each with a NUL */
+    struct buf values; /* likewise, their values */
+    struct buf own;    /* likewise, of this machine's */
 };
 
 /* `file` is the name of the share's first root if that is a file, or NULL. The
@@ -34,6 +35,9 @@ void trial_attrs_init(struct trial_attrs *attrs, const char *directory,
 void trial_attrs_fini(struct trial_attrs *attrs);
 /* A missing directory has no attributes. */
 int trial_attrs_read(struct trial_attrs *attrs);
+
+/* Returns the value of the record others[i]. */
+const char *trial_attrs_value(const struct trial_attrs *attrs, size_t i);
 
 /* EEXIST: another machine has claimed the trial. */
 int trial_attrs_claim(struct trial_attrs *attrs, const struct verdict *v);

@@ -12,22 +12,6 @@
 #define NAME_CHARACTERS                                                        \
     "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
 
-static const struct {
-    const char *code, *text;
-} outcomes[] = {
-    [OUTCOME_NONE] = {"none", "the trial has no result"},
-    [OUTCOME_TRYING] = {KV_TRIAL_CLAIM, "the trial is in progress"},
-    [OUTCOME_GOOD] = {"good", "the service has survived"},
-    [OUTCOME_CHECK_FAILED] = {"check-failed", "the check has failed"},
-    [OUTCOME_RELOAD_FAILED] = {"reload-failed", "the reload has failed"},
-    [OUTCOME_STOPPED] = {"stopped", "the service has stopped"},
-    [OUTCOME_TIMED_OUT] = {"timed-out", "the reload has not finished"}};
-
-const char *outcome_text(enum outcome o)
-{
-    return outcomes[o].text;
-}
-
 void verdict_name(const char *machine, char ret[VERDICT_NAME_SIZE])
 {
     (void)snprintf(ret, VERDICT_NAME_SIZE, "%s",
@@ -54,7 +38,7 @@ unsigned verdict_lane(const char *machine, size_t others)
 void verdict_format(const struct verdict *v, struct buf *to)
 {
     const bool is_claimed = v->holder[0] != '\0';
-    const char *code = outcomes[v->outcome].code;
+    const char *code = outcome_code(v->outcome);
     const char *machine = v->machine[0] != '\0' ? v->machine : "_";
     buf_printf(to, "%s %s", is_claimed ? KV_TRIAL_CLAIM : code,
                is_claimed ? v->holder : machine);
@@ -92,14 +76,11 @@ static bool take_outcome(const char **text, enum outcome *ret,
     const struct bytes name = take_word(text);
     const bool is_name =
         name.size == size && size > 0 && size < VERDICT_NAME_SIZE;
-    for (size_t i = 0; is_name && i < count_of(outcomes); i++) {
-        if (bytes_equal(code, bytes_of(outcomes[i].code))) {
-            *ret = (enum outcome)i;
-            memcpy(ret_machine, name.data, size);
-            return true;
-        }
+    if (!is_name || !outcome_parse(code, ret)) {
+        return false;
     }
-    return false;
+    memcpy(ret_machine, name.data, size);
+    return true;
 }
 
 void verdict_parse(const char *text, struct verdict *ret)

@@ -2,27 +2,7 @@
 #ifndef CMD_SHARE_RULES_VERDICT_H
 #define CMD_SHARE_RULES_VERDICT_H
 
-#include "lib/base/buf.h"
-
-/* The ledger stores these numbers. */
-enum outcome {
-    OUTCOME_NONE, /* the machine cannot tell, so another one should try */
-    OUTCOME_TRYING,
-    OUTCOME_GOOD,
-    OUTCOME_CHECK_FAILED,
-    OUTCOME_RELOAD_FAILED,
-    OUTCOME_STOPPED,
-    OUTCOME_TIMED_OUT,
-    OUTCOMES
-};
-
-static inline bool outcome_is_bad(enum outcome o)
-{
-    return o >= OUTCOME_CHECK_FAILED;
-}
-
-/* Returns a clause such as "the check has failed". */
-const char *outcome_text(enum outcome o);
+#include "lib/kv/trial_outcome.h"
 
 /* Names a state of the files in the same way on every machine. Unlike a hash of
  * their contents, it reveals nothing about private files. */

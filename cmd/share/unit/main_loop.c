@@ -476,6 +476,7 @@ static void report(struct main_loop *loop, bool is_waiting)
         warnings_of_stall(r, "the package manager is at work",
                           "let it finish, or end it", &findings);
     }
+    fields_set(&r->state, "summary", "");
     if (loop->has_decided) {
         warnings_of_decision(r, &findings);
     }

@@ -151,10 +151,11 @@ static void store_record(struct share_world *w,
     struct runner *r = runner_of(w);
     struct trial_attrs *attrs = &r->source.attrs;
     scoped_buf files = {0}, paths = {0};
+    suspects_update(&r->suspects, w);
     if (r->refused_ns != 0 || attrs->is_unsupported) {
         return;
     }
-    summary_put_files(&files, w, &r->source);
+    summary_put_files(&files, w, &r->source, &r->suspects, READERS_OF_SHARE);
     const int error = trial_attrs_store_record(attrs, record, r->settings.name,
                                                buf_text(&files));
     /* Only once, because machines may disagree. Nothing depends on it. */
@@ -667,6 +668,7 @@ enum status runner_open(struct runner *r, struct fault *reterr)
 
 void runner_fini(struct runner *r)
 {
+    suspects_fini(&r->suspects);
     source_close(&r->source);
     ledger_fini(&r->world.ledger);
     arena_fini(&r->reload.arena);

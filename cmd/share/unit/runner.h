@@ -4,7 +4,7 @@
 #ifndef CMD_SHARE_UNIT_RUNNER_H
 #define CMD_SHARE_UNIT_RUNNER_H
 
-#include "cmd/share/cluster/source.h"
+#include "cmd/share/cluster/suspects.h"
 #include "cmd/share/local/local_scan.h"
 #include "cmd/share/local/records.h"
 #include "cmd/share/service/reload.h"
@@ -17,6 +17,7 @@ struct runner {
     struct records records;
     struct local_scan local;
     struct source source;
+    struct suspects suspects;
     struct reload reload;
 
     char run_dir[PATH_MAX];

@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "cmd/common/job.h"
+#include "cmd/share/cluster/summary.h"
 #include "cmd/share/files/stage.h"
 #include "cmd/share/rules/obstacles.h"
 #include "cmd/share/state.h"
@@ -14,6 +15,7 @@
 #include "lib/base/quote.h"
 #include "lib/base/safe_path.h"
 #include "lib/base/text.h"
+#include "lib/pki/fields.h"
 
 #define NAMED_SIZE_MAX 500 /* bytes of a path in a text */
 
@@ -178,11 +180,11 @@ static void add_loss(struct phrases *p, const struct decision *d)
         remedy = say(p, "to get the shared files back: %s --reset", p->command);
     } else if (d->lost == LOST_SHARED_ROOT) {
         cause = say(p, "%s is missing or empty in the cluster", path);
-        remedy =
-            say(p,
-                "on one machine: keelfs undo %s; or give all machines "
-                "this one's files: %s --publish",
-                word(p, p->runner->source.roots[d->lost_root].key), p->command);
+        remedy = say(
+            p,
+            "on one machine: keelfs undo %s --all-parts; or give all machines "
+            "this one's files: %s --publish",
+            word(p, p->runner->source.roots[d->lost_root].key), p->command);
     } else if (d->lost == LOST_DISPLACED) {
         cause = describe_displaced(p);
         remedy = say(p, "put it back as it was; or %s", choice(p));
@@ -203,83 +205,74 @@ static bool is_incoming(const struct share_path *p)
     return p->state == PATH_INCOMING || p->state == PATH_MERGED;
 }
 
+/* Describes a difference on this machine. `files` is from name_paths(). */
+static struct share_problem problem_of(const struct phrases *p,
+                                       enum share_difference kind,
+                                       const char *files)
+{
+    struct share_problem problem = {
+        .kind = kind, .share = p->runner->settings.name, .files = files};
+    summary_find_cause(&p->runner->world, &problem);
+    return problem;
+}
+
+static void add_problem(struct phrases *p, const struct share_problem *problem)
+{
+    add_with_paths(p, share_difference_code(problem->kind),
+                   share_problem_text(&p->arena, problem),
+                   share_problem_fix(&p->arena, problem));
+}
+
 static void add_own_failure(struct phrases *p)
 {
     const struct share_world *w = &p->runner->world;
-    const enum outcome outcome = w->ledger.own_failure.outcome;
     const char *edits = paths(p, path_has_edit);
-    const char *cause = w->decision.record.failed.count > 0
-                            ? "it has failed here"
-                            : "it has failed on another machine";
-    if (edits == NULL ||
-        (!outcome_is_bad(outcome) && !w->decision.is_known_bad)) {
-        return;
+    if (edits != NULL && (outcome_is_bad(w->ledger.own_failure.outcome) ||
+                          w->decision.is_known_bad)) {
+        const struct share_problem problem =
+            problem_of(p, DIFFERENCE_HELD, edits);
+        add_problem(p, &problem);
     }
-    add_with_paths(
-        p, SHARE_HELD_BACK,
-        say(p,
-            "a change to the shared service %s is held back, because %s%s; the "
-            "edit of %s is only on this machine",
-            p->name, outcome_is_bad(outcome) ? "on this machine " : "",
-            outcome_is_bad(outcome) ? outcome_text(outcome) : cause, edits),
-        say(p,
-            "correct it here; for the cause: journalctl -u keelfs-share@%s; to "
-            "take it back: %s --reset; to try it again: %s --publish",
-            word(p, p->runner->settings.name), p->command, p->command));
 }
 
 static void add_other_failures(struct phrases *p)
 {
-    const struct facts *f = &p->runner->world.facts;
+    const struct trial_attrs *attrs = &p->runner->source.attrs;
     size_t i = 0;
-    while (i < f->others_count && f->others[i].failed.count == 0) {
+    while (i < attrs->others_count && attrs->others[i].failed.count == 0) {
         i++;
     }
-    if (i < f->others_count) {
-        const char *machine = f->others[i].machine;
-        add(p, SHARE_HELD_BACK,
-            say(p,
-                "a change to the shared service %s is held back, because on %s "
-                "an edit has failed; no other machine has it",
-                p->name, machine),
-            say(p,
-                "on %s, correct the file, or run: %s --reset; if %s is gone "
-                "for good, here: %s --publish",
-                machine, p->command, machine, p->command));
+    if (i < attrs->others_count) {
+        struct share_problem problem = {.kind = DIFFERENCE_HELD,
+                                        .share = p->runner->settings.name,
+                                        .machines = attrs->others[i].machine};
+        (void)share_problem_parse(&p->arena, trial_attrs_value(attrs, i),
+                                  &problem);
+        problem.judge = NULL; /* the record has failed versions */
+        add(p, SHARE_HELD_BACK, share_problem_text(&p->arena, &problem),
+            say(p, "%s; if %s is gone for good, here: %s --publish",
+                share_problem_fix(&p->arena, &problem), problem.machines,
+                p->command));
     }
 }
 
 static void add_shared_failure(struct phrases *p)
 {
-    const struct share_world *w = &p->runner->world;
-    const struct verdict *v = &w->facts.verdict;
+    const struct runner *r = p->runner;
+    const struct share_world *w = &r->world;
     const enum outcome own = w->ledger.shared_failure.outcome;
-    const char *key = word(p, p->runner->source.roots[0].key);
     const char *incoming = paths(p, is_incoming);
-    if (w->decision.judged == FILES_BAD &&
-        (incoming != NULL || w->decision.state != SHARE_IDLE)) {
-        add_with_paths(
-            p, SHARE_HELD_BACK,
-            say(p,
-                "a change to the shared service %s is held back, because on %s "
-                "%s: it is only in the cluster",
-                p->name, v->machine, outcome_text(v->outcome)),
-            say(p,
-                "correct it in %s, or on one machine: keelfs undo %s; to try "
-                "it here: %s --reset",
-                w->ledger.roots[0].source, key, p->command));
-    } else if (outcome_is_bad(own) && incoming != NULL) {
-        add_with_paths(
-            p, SHARE_HELD_BACK,
-            say(p,
-                "a change to the shared service %s is held back, because on "
-                "this machine %s: it keeps its earlier %s",
-                p->name, outcome_text(own), incoming),
-            say(p,
-                "for the cause: journalctl -u keelfs-share@%s; if this machine "
-                "lacks something, add it, and run: %s --reset; otherwise "
-                "correct the files where they work, or: keelfs undo %s",
-                word(p, p->runner->settings.name), p->command, key));
+    const bool has_bad_verdict =
+        w->decision.judged == FILES_BAD &&
+        (incoming != NULL || w->decision.state != SHARE_IDLE);
+    if (has_bad_verdict || (outcome_is_bad(own) && incoming != NULL)) {
+        const struct share_path *suspect;
+        struct share_problem problem =
+            problem_of(p, DIFFERENCE_EARLIER,
+                       incoming != NULL ? incoming : w->ledger.roots[0].source);
+        problem.suspect = suspects_name(&r->suspects, &w->ledger, &r->source,
+                                        &p->arena, &suspect);
+        add_problem(p, &problem);
     } else if (outcome_is_bad(own)) {
         add(p, SHARE_HELD_BACK,
             say(p,
@@ -321,19 +314,22 @@ static bool keeps_changing(const struct share_path *p)
     return p->state == PATH_BUSY && p->hold >= HOLD_LONG;
 }
 
+static void add_difference(struct phrases *p, enum share_difference kind,
+                           const char *names, const struct share_path *first)
+{
+    const struct share_problem problem = problem_of(p, kind, names);
+    add_with_paths(
+        p, share_difference_code(kind), share_problem_text(&p->arena, &problem),
+        say(p, "%s; if each machine needs its own, on all: %s",
+            share_problem_fix(&p->arena, &problem), unsharing(p, first)));
+}
+
 static void add_differences(struct phrases *p)
 {
     const struct share_path *first;
     const char *names = name_paths(p, is_in_conflict, &first);
     if (names != NULL) {
-        add_with_paths(
-            p, SHARE_CONFLICT,
-            say(p,
-                "%s of the shared service %s was changed both here and "
-                "elsewhere, so this machine keeps its own version",
-                names, p->name),
-            say(p, "%s; if each machine needs its own, on all: %s", choice(p),
-                unsharing(p, first)));
+        add_difference(p, DIFFERENCE_CONFLICT, names, first);
     }
     names = paths(p, may_have_own_writes);
     if (names != NULL) {
@@ -348,16 +344,7 @@ static void add_differences(struct phrases *p)
     }
     names = name_paths(p, is_edited_by_package, &first);
     if (names != NULL) {
-        add_with_paths(
-            p, SHARE_LOCAL_CHANGE,
-            say(p,
-                "a package has changed %s of the shared service %s, and only "
-                "this machine has that",
-                names, p->name),
-            say(p,
-                "install the same packages on all machines; or %s; if each "
-                "machine needs its own, on all: %s",
-                choice(p), unsharing(p, first)));
+        add_difference(p, DIFFERENCE_LOCAL, names, first);
     }
 }
 
@@ -558,6 +545,26 @@ static void add_incomplete(struct phrases *p)
     }
 }
 
+/* Also sets the summary in the share's state. */
+static void add_failures(struct runner *r, struct phrases *p)
+{
+    scoped_buf summary = {0};
+    const size_t start = p->to->size;
+    add_own_failure(p);
+    const bool has_failed_edit = p->to->size > start;
+    if (!has_failed_edit) {
+        add_other_failures(p);
+    }
+    const size_t end = p->to->size;
+    add_shared_failure(p);
+    if (!has_failed_edit && end > start && p->to->size == end) {
+        buf_puts(&summary, SUMMARY_BYSTANDER);
+    }
+    summary_put_files(&summary, &r->world, &r->source, &r->suspects,
+                      READERS_LOCAL);
+    fields_set(&r->state, "summary", buf_text(&summary));
+}
+
 void warnings_of_decision(struct runner *r, struct buf *to)
 {
     const struct decision *d = &r->world.decision;
@@ -569,12 +576,7 @@ void warnings_of_decision(struct runner *r, struct buf *to)
     if (d->state == SHARE_LOST) {
         add_loss(&p, d);
     } else if (d->state != SHARE_UNINSTALLED) {
-        const size_t size = to->size;
-        add_own_failure(&p);
-        if (to->size == size) {
-            add_other_failures(&p);
-        }
-        add_shared_failure(&p);
+        add_failures(r, &p);
         add_differences(&p);
         add_busy_files(&p);
         add_cut_files(&p);

@@ -355,7 +355,7 @@ def the_warning_names_the_path_that_is_missing(base):
     with sharing(base, {"conf": b"0\n"}, DIRECTORY2=base + "/etc/default", SOURCE2=base + "/a/default") as share:
         os.unlink(base + "/a/default")
         share.settle("share_lost_track")
-        for text in base + "/etc/default is missing or empty in the cluster", "keelfs undo /default;":
+        for text in base + "/etc/default is missing or empty in the cluster", "keelfs undo /default --all-parts;":
             expect(text in share.field("findings"), share.field("findings"))
 
 

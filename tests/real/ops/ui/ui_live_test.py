@@ -474,8 +474,8 @@ def agents_and_shares_have_the_state_that_their_machines_report(b: Browser, s: P
         n3.stop()
         agree("ok", "failing", "not reported")
         b.click("Shares")
-        b.sees("Shared in /etc/nginx/", "Revision 44 passed on n1", "an edit that is held back", "in conflict",
-               "keelfs share nginx --publish", "not reported", limit=20)
+        b.sees("Shared in /etc/nginx/", "has passed its trial on n1", "the edit of /etc/nginx/a is only on n1",
+               "has a file in conflict on n2", "keelfs share nginx --publish", "not reported", limit=20)
     for m in n1, n2:
         m.stop()
 
@@ -490,9 +490,11 @@ def a_share_has_its_paths_and_names_the_files_that_differ(b: Browser, s: PageHos
         share.settle()
         return share
 
-    def has(share: Share, text: str) -> None:
-        wanted = "%s as last recorded, the shared files%s" % (share.name, text)
-        tap.wait_until(lambda: any(row.startswith(wanted) for row in rows(b, "tbody tr")), 40, wanted, 0.3)
+    def has(share: Share, *files: str) -> None:
+        wanted = "%s %s, as last recorded" % (share.name, "other files than the shared ones" if files else "the shared files")
+        tap.wait_until(lambda: wanted in rows(b, "tbody tr"), 40, wanted, 0.3)
+        if files:
+            expect_equal(rows(b, ".conflict a"), list(files), "the files")
 
     with mounted() as own, contextlib.ExitStack() as stack:
         base, root = rig.directory(), own.mounts[0]
@@ -500,25 +502,26 @@ def a_share_has_its_paths_and_names_the_files_that_differ(b: Browser, s: PageHos
         b.open(own.url + "/ui/#/shares")
         b.sees("Shared in /etc/web/, /etc/more/", one.name, two.name)
         shell("echo typo >conf", one.directory)
-        has(one, ", except an edit that is held back: /etc/web/conf Correct it, or take it back: keelfs share web --reset")
-        has(two, " –")
+        has(one, "/etc/web/conf")
+        has(two)
+        b.sees("the edit of /etc/web/conf is only on " + one.name, "keelfs share web --reset")
         one.order("reset")
         shell("echo typo2 >etc/web/conf", root)
-        b.sees("an earlier version, as the shared one has failed:", "keelfs undo /etc/web/", limit=40)
+        b.sees("the change to /etc/web/conf is only in the cluster", "keelfs undo /etc/web/conf", limit=40)
         shell("echo 0 >etc/web/conf", root)
-        tap.wait_until(lambda: "except" not in b.text(), 40, "the end of the failure", 0.3)
+        tap.wait_until(lambda: not rows(b, ".conflict"), 40, "the end of the failure", 0.3)
         two.kill()
         edit = "echo %s | tee 'web/a b' web/keys/secret more/other"
         shell(edit % "here", base + "/two")
         shell(edit % "there", root + "/etc")
         two.spawn()
-        has(two, ", except its own version, in conflict: /etc/web/a b /etc/web/keys/ /etc/more/ To take the shared files:")
+        has(two, "/etc/web/a b", "/etc/web/keys/", "/etc/more/")
         board = b"".join(trial_examples.attributes(root + "/etc/web").values())
         expect(b"secret" not in board and b"other" not in board, board)
         add_users(own, "/etc/web/")
         b.js("location.reload()")
         sign_in(b)
-        b.sees("/etc/web/a b", "files that you may not read", "paths that you may not read")
+        b.sees("/etc/web/a b", "Further files are not shown", "paths that you may not read")
         expect("/etc/more" not in b.text(), b.text())
 
 
