@@ -62,10 +62,6 @@ export function endOf(prefix) {
   return rest === "" ? "\0" : rest.slice(0, -1) + String.fromCharCode(rest.charCodeAt(rest.length - 1) + 1);
 }
 
-// The bytes as one word of a command for bash.
-export const shellWord = bytes => (/^[\w/.@%+=:,-]+$/.test(bytes) ? bytes
-  : `$'${bytes.replace(/[^ -~]|['\\!]/g, byte => `\\x${byte.charCodeAt(0).toString(16).padStart(2, "0")}`)}'`);
-
 export const isIn = (key, from, end) => key >= from && (end === "\0" || key < end);
 
 // Convert a key to a URL fragment of this page, and back.

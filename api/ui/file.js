@@ -58,9 +58,6 @@ function xattrsIn(fields) {
   return xattrs;
 }
 
-// [name, value] for each attribute of a share's trial, without the names' common beginning.
-export const trialRecords = item => xattrsIn(fieldsOf(item)).filter(({ name }) => name.startsWith(TRIAL))
-  .map(({ name, value }) => [name.slice(TRIAL.length), value]);
 export const trialOf = item => xattrsIn(fieldsOf(item)).filter(({ name }) => name.startsWith(TRIAL)).map(one => one.encoded).join("");
 
 // The encoded extended attributes, without those of a share's trial.

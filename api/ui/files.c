@@ -96,9 +96,6 @@ const struct ui_file ui_files[] = {
     {"tree.js", TEXT {
 #embed "tree.js" suffix(, 0)
     }},
-    {"trial.js", TEXT {
-#embed "trial.js" suffix(, 0)
-    }},
     {"undo.js", TEXT {
 #embed "undo.js" suffix(, 0)
     }},
