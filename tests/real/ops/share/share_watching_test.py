@@ -6,6 +6,7 @@ import contextlib
 import os
 import re
 import signal
+import time
 
 from harness import cached, handover, release, remote, rig, tap
 from harness.calls import put, read, read_or_none, revision
@@ -202,6 +203,7 @@ def an_overflow_of_inotifys_queue_hides_no_edit(base):
         share.settle()
         for name in "a.dpkg-new", "b.dpkg-new":
             put(top + "/" + name, b"")
+        time.sleep(2)  # a round follows the order, and would find the edits without any event
         os.kill(share.process.pid, signal.SIGSTOP)
         for i in range(int(read("/proc/sys/fs/inotify/max_queued_events")) + 1):
             os.utime(top + "/%s.dpkg-new" % "ab"[i % 2])  # the share ignores these names
