@@ -29,7 +29,7 @@ struct restoration {
     enum restoration_source source;
     bool has_recovery_key; /* the store has `ca`, encrypted to a recovery key */
     bool has_old_address;  /* a member in the backup had `peer_url` */
-    bool had_witness;      /* the restored cluster has none */
+    bool had_witness;      /* or may have had; the restored cluster has none */
     int64_t made_s;        /* Unix time of the backup; 0 if it is not known */
     int64_t revision, raised_revision;
     uint64_t keys_count;

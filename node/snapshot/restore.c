@@ -433,6 +433,8 @@ static enum status restore(struct restore *r, struct restore_result *ret,
     if (st != ST_OK) {
         return st;
     }
+    /* etcd's format has no place for a witness. */
+    ret->may_have_had_witness = r->file.info.is_db && r->members.count == 2;
     st = build(r, ret, reterr);
     ret->store_revision = st == ST_OK && r->file.is_store
                               ? ret->revision - (int64_t)o->bump_revision

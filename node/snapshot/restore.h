@@ -80,8 +80,9 @@ struct restore_result {
     int64_t revision;      /* after the bump */
     int64_t next_revision; /* with skips_revisions: after that too */
     int64_t made_ns;       /* Unix time of the snapshot; 0 if it is not known */
-    int64_t store_revision; /* of a data.mdb; 0 for a snapshot */
-    bool had_witness;       /* the new cluster has none */
+    int64_t store_revision;    /* of a data.mdb; 0 for a snapshot */
+    bool had_witness;          /* the new cluster has none */
+    bool may_have_had_witness; /* two voters, in a file that cannot say */
 };
 
 /* Those of snapshot_file_check(), and

@@ -382,10 +382,12 @@ def a_restored_cluster_has_no_witness_until_it_gets_a_new_one(_):
     n3, n4 = (joined.Installation(pair.base, name) for name in ("n3", "n4"))
     put(pair.n1, "/saved")
     backup = pair.base + "/backup"
-    pair.n1.run("snapshot", "save", backup)
+    pair.n1.run("snapshot", "save", backup)  # in etcd's format, which cannot name a witness
+    pair.n1.run("snapshot", "save", "--compact", backup + ".compact")
     for m in pair.members:
         m.stop()
-    contains(n3.run("snapshot", "restore", backup, "--name", "n1", "--data-dir", pair.base + "/by-hand"), "has no witness")
+    said = n3.run("snapshot", "restore", backup + ".compact", "--name", "n1", "--data-dir", pair.base + "/by-hand")
+    contains(said, "has no witness")
     contains(n3.set_up("restore", backup, "--address", "127.0.0.1"), "keelfs witness init --replace")
     n3.start()
     expect_equal((value(n3, "/saved"), status(n3)["witness"]), ("1", None))
