@@ -294,7 +294,7 @@ def a_late_comparison_does_not_replace_a_newer_one(b: Browser, s: PageHost) -> N
     first, second, _ = (s.put("/race", text) for text in ("first", "second", "third"))
     key_page(b, s, "/race")
     b.sees("No older revisions.")
-    b.js(HOLD_REQUEST, '"revision":%d,"value_max' % first)
+    b.js(HOLD_REQUEST, '^(?!.*keys_only).*"revision":%d[,}]' % first)
     b.click("Compare Revision %d with the newest" % first)
     tap.wait_until(lambda: b.js("return !!window.release"), 8, "the first comparison")
     b.click("Compare Revision %d with the newest" % second)
