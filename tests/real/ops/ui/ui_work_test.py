@@ -230,15 +230,15 @@ def a_large_file_is_replaced_and_restored(b: Browser, s: PageHost) -> None:
         b.click("Replace")
         b.type("File", upload)
         b.click("Save")
-        b.sees("Saved as revision", limit=30)
+        b.sees("2 versions", limit=30)
         shell("cmp f " + upload, root)
         b.click("Restore Revision %d" % revision)
-        b.sees("Restored revision", limit=30)
+        b.sees("3 versions", limit=30)
         shell("cmp f ../old; head -c 9000000 /dev/urandom | tee ../old >huge", root)
         revision = int(shell("cat .keelfs/revision; rm huge", root))
         key_page(b, own, "/huge")
         b.click("Restore Revision %d" % revision)
-        b.sees("Restored revision", limit=30)
+        b.sees("1 version,", limit=30)
         shell("cmp huge ../old", root)
 
 
