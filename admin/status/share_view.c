@@ -207,8 +207,7 @@ static enum outcome add_trial(struct share_view *v, struct board *b)
                    tries_edit ? "an edit that is not published yet"
                               : "a change");
     } else if (outcome == OUTCOME_GOOD) {
-        buf_printf(&text,
-                   "The last published change has passed its trial on %s",
+        buf_printf(&text, "The shared files last passed a trial on %s",
                    machine);
     }
     json_add_optional(&v->json, "trial", buf_text(&text));

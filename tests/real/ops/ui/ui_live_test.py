@@ -474,7 +474,7 @@ def agents_and_shares_have_the_state_that_their_machines_report(b: Browser, s: P
         n3.stop()
         agree("ok", "failing", "not reported")
         b.click("Shares")
-        b.sees("Shared in /etc/nginx/", "has passed its trial on n1", "the edit of /etc/nginx/a is only on n1",
+        b.sees("Shared in /etc/nginx/", "last passed a trial on n1", "the edit of /etc/nginx/a is only on n1",
                "has a file in conflict on n2", "keelfs share nginx --publish", "not reported", limit=20)
     for m in n1, n2:
         m.stop()
