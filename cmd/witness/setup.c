@@ -179,6 +179,10 @@ int ctl_witness_init(const struct args *a)
                  "would fail together with it: run 'keelfs witness init' on a "
                  "third machine");
     }
+    if (m.has_systemd && m.root[0] == '\0' && geteuid() != 0) {
+        ctl_fail(CTL_ERROR, "'keelfs witness init' sets up a service: run it "
+                            "as root");
+    }
     const bool has_moved = choose_listen(&m, a, &listen);
     install_if_missing(&m, WITNESS_UNIT);
     const bool is_new = load_or_create(&m, witness_directory(&m, dir),

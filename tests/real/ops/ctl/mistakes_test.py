@@ -36,14 +36,16 @@ ARGUMENTS = {
     "cert issue": "alice certs", "agent add": "app --directory {work}/conf", "restore": "conf/a",
     "move": "--address 127.0.0.2", "init": "--address 127.0.0.1", "join": "127.0.0.1:1 {token}",
     "lock": "job true", "mount": "{url} {work}/mnt --startup-timeout=1s", "top": "-w json", "leave": "--timeout=1s",
+    "witness add": "127.0.0.1:1 keelfs1-witness-%s-%s" % ("0" * 32, "0" * 64),
     "member add": "n4 --learner --peer-urls https://127.0.0.1:1", "member update": "n3 --peer-urls https://127.0.0.1:1"}
 # These need neither root nor a cluster.
 STANDALONE = {"server", "snapshot status", "snapshot restore", "version", "completion", "options", "help"}
 # Only systemd units and containers run these.
 INTERNAL = {"start", "agent run", "guard", "leader", "csi", "keep", "cluster create", "cluster restore", "machine replace",
-            "sharing", "reporter", "lock-keeper", "page-task"}
-# These act on the host's own systemd, so share_trial_test.py and enable_test.py make their mistakes on a machine that boots.
-ON_THE_HOST = {"share", "enable", "disable", "uninstall"}
+            "sharing", "reporter", "lock-keeper", "page-task", "witness run"}
+# These act on the host's own systemd, so share_trial_test.py, enable_test.py and witness_unit_test.py make their mistakes
+# on a machine that boots.
+ON_THE_HOST = {"share", "enable", "disable", "uninstall", "witness init"}
 # These need root, but no running cluster.
 SETUP = {"init", "join", "restore", "recover", "install", "move", "agent remove"}
 

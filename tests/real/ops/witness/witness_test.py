@@ -68,7 +68,9 @@ def a_lost_witness_is_replaced_while_the_leader_is_alone(_):
     put(n1, "/b", "without a witness")
     pair.add(witness, address="localhost:%d" % (witness.port + 2))
     put(n1, "/c", "with the new witness")
+    tap.wait_until(lambda: wire.inspect(witness, key_of(n2)).leader != 0, 30, "the lone leader's probe", pause=0.2)
     n1.stop()
+    expect_equal(wire.inspect(witness, key_of(n2)).leader, 0, "the leader that the witness hears after its stop")
     n1.start()
     expect_equal([get(n1, key) for key in ("/a", "/b", "/c")], ["alone", "without a witness", "with the new witness"])
 

@@ -17,6 +17,7 @@ def init(machine, flags=""):
 def the_witness_runs_without_privileges_until_it_is_uninstalled(_):
     n1, n2, pi = fleet = stand_in.unjoined(3)
     fleet.form_cluster(members=2)
+    pi.refuses("setpriv --reuid=65534 --regid=65534 --clear-groups %s witness init" % pi.program, "as root")
     add = init(pi)
     expect(pi.address + ":2381" in add, add)
     pid = pi.main_pid("keelfs-witness")
