@@ -102,7 +102,7 @@ TEST(hostile, another_version_is_told_which_are_spoken)
     EXPECT(rig_run_ticking(&s.rig, is_closed, &e));
     const char *why = "incompatible peer protocol: the connecting member "
                       "supports versions 19 to 20, but the listening member "
-                      "supports 9 to 10; upgrade the older member";
+                      "supports 9 to 11; upgrade the older member";
     struct peer_header header;
     struct peer_reject reject;
     EXPECT(e.said.size > PEER_HEADER_SIZE);
