@@ -7,7 +7,7 @@ const PAUSE_PER_MACHINE = 2; // ms between overviews, whose cost for the members
 
 // `machines` is what `keelfs status` shows.  It is null for users other than root, and in a cluster that `keelfs init`
 // did not create.  The problems are then the members to which this member has no connection.
-export const health = { machines: null, services: [], problems: [] };
+export const health = { machines: null, witness: null, services: [], problems: [] };
 
 let isBusy = false;
 let deniedToken;
@@ -68,6 +68,7 @@ export async function updateHealth() {
   const overview = await readOverview(options);
   health.problems = overview?.problems ?? await findDisconnected(options).catch(() => []);
   health.machines = overview?.machines ?? null;
+  health.witness = overview?.witness ?? null;
   health.services = overview?.all_services ?? [];
   nameMachines(health.machines ?? []);
   nextAt = performance.now() + PAUSE_PER_MACHINE * (health.machines?.length ?? 0);

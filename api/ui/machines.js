@@ -78,6 +78,7 @@ export class MachinesSection {
     });
     const hidden = health.machines.length - rows.length;
     redraw(this.table, table("Machines", COLUMNS, rows),
+      health.witness ? el("p", {}, `Witness: ${health.witness.address}, ${health.witness.state}`) : null,
       hidden > 0 ? el("p.state", {}, `More machines: ${hidden}. To list them: keelfs status --all`) : null);
     redraw(this.problems, health.problems.map(problemLine));
     redraw(this.services, table("Services", ["Service", "Kind", "State", "Machines", "Fix, on those machines"],

@@ -29,7 +29,7 @@ function outage() {
     return session.isLink ? ["The member or 'keelfs ui' does not respond.", `${old}. If that command has ended, close this tab.`]
       : ["This member does not respond.", `${old}, and keeps retrying.`];
   }
-  const cause = health.problems.find(problem => problem.code === "no_quorum")?.text.replace(/^no quorum: /, "");
+  const cause = health.problems.find(problem => problem.code === "no_quorum")?.text.replace(/^no quorum( here)?: /, "");
   return cluster.hasQuorum ? null
     : [cause ? `No quorum: ${cause}.` : "No quorum.", `This page shows the member's own replica${status ? ` at revision ${status.header.revision}` : ""}, ` +
       "which may be out of date. Editing is disabled until the quorum returns.", details()];

@@ -14,7 +14,7 @@ import signal
 import subprocess
 from collections.abc import Iterator
 
-from harness import calls, deployed, remote, rig, tap
+from harness import calls, deployed, remote, rig, tap, witness
 from harness.browser import Browser
 from harness.change_examples import shell
 from harness.joined import machines
@@ -422,6 +422,26 @@ def a_machine_stays_down_when_members_restart(_) -> None:
         expect(is_down() and "no recent contact with mount-only machines: web" in b.text(), b.text())
         leader.start()
         expect_equal(states(status(other))["web"], "down")
+
+
+@test(limit=300, soak=SLOW_BROWSER)
+def the_witness_and_a_server_that_works_alone_have_the_words_of_status(_) -> None:
+    pair = witness.Pair()
+    n1, n2 = pair.members
+    with contextlib.closing(Command(environment=n1.environment)) as ui, page(ui.link) as b:
+        b.click("Members")
+        b.sees("Witness: %s, ready" % pair.witness.address, limit=30)
+        witness.kill(n2, n1, pair.witness)
+        alone = await_status(n1, ["works_alone", "member_down"])["problems"][0]
+        b.sees("Witness: %s, in use" % pair.witness.address, alone["fix"], limit=30)
+        expect(banner(b).startswith("Warning: " + alone["text"]), banner(b))
+        picture(b, "works-alone")
+        n2.start()
+        tap.wait_until(lambda: not banner(b), 90, "no banner", 0.3)
+        witness.await_both(n1, pair.witness)
+        pair.witness.stop()
+        n2.stop(signal.SIGKILL)
+        b.sees("No quorum: n2 may be working alone, and the witness cannot tell.", limit=40)
 
 
 if __name__ == "__main__":
