@@ -168,7 +168,7 @@ def folders_of_many_keys_come_in_pages(b: Browser, s: PageHost) -> None:
     b.open(s.url + "/ui/")
     b.click("many/")
     b.find("0199/")
-    expect("0200/" not in b.text(), "all at once")
+    expect("0200/" not in rows(b, ".tree .name"), "all at once")
     b.click("Show 200 more")
     b.find("0399/")
     b.click("Show 200 more")
