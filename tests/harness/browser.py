@@ -116,6 +116,12 @@ class Browser:
             self._ask("DELETE", "/window")
             self._ask("POST", "/window", {"handle": first})
 
+    def switch_to_tab(self, url_end: str) -> None:
+        """Selects a tab that a page has opened. The browser loads it again if it was discarded."""
+        tab, = (one["targetId"] for one in self.command("Target.getTargets", {})["targetInfos"] if one["url"].endswith(url_end))
+        self.command("Target.activateTarget", {"targetId": tab})
+        self._ask("POST", "/window", {"handle": tab})
+
     def size(self, width: int, height: int) -> None:
         """Sets the size of the viewport, since a window cannot be as narrow as a phone."""
         self.command("Emulation.setDeviceMetricsOverride",

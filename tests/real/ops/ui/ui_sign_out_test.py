@@ -13,6 +13,15 @@ from harness.browser import Browser
 from harness.page import SLOW_BROWSER, PageHost, Rig, add_users, coded, key_page, sign_in, three_members
 from harness.tap import expect, expect_equal, test
 
+# Chromium's page chrome://discards has a row for each tab, with its state and the links that discard it.
+TAB_ROW = """const tabs = document.querySelector('discards-main')?.shadowRoot?.querySelector('discards-tab')?.shadowRoot;
+    const row = [...tabs?.querySelectorAll('tr') ?? []].find(one => one.innerText.includes(arguments[0]));"""
+DISCARD = TAB_ROW + """[...row?.querySelectorAll('[is=action-link]') ?? []].find(link => /Urgent/.test(link.innerText))?.click();
+    return row?.innerText.includes('discarded');"""
+ENABLE_DISCARDS = """const button = document.querySelector('chrome-urls-app')?.shadowRoot?.querySelector('cr-button');
+    if (button?.innerText.includes('Enable')) button.click();
+    return button?.innerText.includes('Disable');"""
+
 
 def read_status(s: PageHost, token: str) -> int:
     return s.http("POST", "/v3/kv/range", json.dumps({"key": coded("/a")}), Authorization=token)[0]
@@ -71,6 +80,24 @@ def a_frozen_tab_is_signed_out_by_another_user_of_the_browser(b: Browser, s: Pag
         b.command("Page.setWebLifecycleState", {"state": "frozen"})
         sign_out_in_another_tab(b, own, "root")
         b.command("Page.setWebLifecycleState", {"state": "active"})
+
+
+@test(limit=180, soak=SLOW_BROWSER)
+def a_discarded_tab_comes_back_signed_out(_b: Browser, _s: PageHost) -> None:
+    """Chromium discards no tab that the driver has touched. So the page opens that tab, which inherits the session."""
+    with contextlib.closing(Browser(rig.directory())) as b, signed_in(b) as own:
+        b.js("window.other = open('#/changes')")
+        tap.wait_until(lambda: b.js("return other.document.body?.innerText.includes('Sign out')"), 20, "the second tab", 0.2)
+        b.js("sessionStorage.clear()")
+        b.command("Page.bringToFront", {})
+        b.open("chrome://chrome-urls")
+        tap.wait_until(lambda: b.js(ENABLE_DISCARDS), 20, "the setting for Chromium's internal pages", 0.5)
+        b.open("chrome://discards")
+        tap.wait_until(lambda: b.js(DISCARD, "#/changes"), 20, "the discarding of the tab", 0.5)
+        begin_session(b, own)
+        b.click("Sign out")
+        b.sees("requires a user name")
+        b.switch_to_tab("#/changes")
 
 
 @test(limit=180, soak=SLOW_BROWSER)
