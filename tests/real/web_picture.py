@@ -52,7 +52,7 @@ def example_page():
                                                   stdout=subprocess.PIPE, stderr=subprocess.DEVNULL))
         stack.callback(ui.terminate)
         b = stack.enter_context(contextlib.closing(Browser(base, ("--hide-scrollbars", "--disable-lcd-text"))))
-        b.size(1100, 890)
+        b.size(1100, 870)
         b.open(ui.stdout.readline().strip())
         b.click("nginx/")
         b.click("Diff of change " + n1.read("cluster/.keelfs/revision").strip())
