@@ -328,9 +328,8 @@ static void add_unused(struct overview *o)
     if (o->voters == 2) {
         warning(o, "witness_unconfirmed",
                 "the witness %s is not in use yet, so writes stop if either "
-                "member fails\nthe leader first gives it the members' keys; if "
-                "this lasts, start the witness, and on the leader: journalctl "
-                "-u keelfs -g witness",
+                "member fails\nif this lasts, start both members, which are "
+                "needed to finish a change of members",
                 address);
     } else if (o->voters < 2) {
         note(o, "witness_unused",
