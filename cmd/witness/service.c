@@ -144,11 +144,18 @@ static void respond(struct client *c, struct raft_witness *witness,
         .response = {.question = request.question,
                      .term = request.term,
                      .verdict = RAFT_WITNESS_UNKNOWN_MEMBER}};
+    const int64_t now_ms = loop_now_ns() / MS_NS;
     enum raft_witness_save due = RAFT_WITNESS_SAVE_NOTHING;
     request.member = member_of(c);
     if (request.member != 0) {
-        due = raft_witness_respond(witness, &request, is_copied,
-                                   loop_now_ns() / MS_NS, &m.response);
+        due = raft_witness_respond(witness, &request, is_copied, now_ms,
+                                   &m.response);
+    }
+    /* A command that inspects does not lead, but its member's server may. */
+    const bool is_inspection = witness != &s->witness && request.member != 0;
+    if (is_inspection &&
+        now_ms - s->witness.leader_heard_ms <= RAFT_WITNESS_SILENCE_MS) {
+        m.response.leader = s->witness.leader;
     }
     if (witness == &s->witness && due == RAFT_WITNESS_SAVE_NOW) {
         save(s);

@@ -92,11 +92,19 @@ static enum status judge_response(const struct survivor *s,
     const bool would_lead = response->verdict == RAFT_WITNESS_GRANTED &&
                             m->conf.witness != 0 && !own->has_lost_entries &&
                             !s->was_running;
-    return would_lead
+    if (would_lead) {
+        return fault_set(reterr, ST_BUSY,
+                         "a recovery is not needed, because the witness lets "
+                         "this member continue alone: start it, and give the "
+                         "other member up with 'keelfs machine remove'");
+    }
+    /* The caller has found that this machine's server does not lead. */
+    return response->leader == s->who.member_id
                ? fault_set(reterr, ST_BUSY,
-                           "a recovery is not needed, because the witness lets "
-                           "this member continue alone: start it, and give the "
-                           "other member up with 'keelfs machine remove'")
+                           "the witness hears this member lead, so this "
+                           "machine may be a copy of it, and a recovery would "
+                           "stop the original. If its server has crashed just "
+                           "now, try again in half a minute")
                : ST_OK;
 }
 

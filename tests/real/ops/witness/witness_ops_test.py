@@ -89,9 +89,9 @@ class Site:
     def __init__(self):
         base, switch = rig.directory(), networks.Switch()
         self.n1, self.n2 = self.members = [networks.Host(base, "n%d" % n, switch, "10.0.0.%d/24" % n) for n in (1, 2)]
-        self.witness, network = Witness(base), networks.Namespace()
-        network.plug(switch, "eth0", "10.0.0.7/24")
-        self.witness.wrap, self.witness.address = network.wrap, "10.0.0.7:2381"
+        self.witness, self.witness_network = Witness(base), networks.Namespace()
+        self.witness_network.plug(switch, "eth0", "10.0.0.7/24")
+        self.witness.wrap, self.witness.address = self.witness_network.wrap, "10.0.0.7:2381"
         self.witness.init()
         for n, m in enumerate(self.members, 1):
             m.address, m.url = "10.0.0.%d:2381" % n, "https://10.0.0.%d:2379" % n
@@ -281,6 +281,25 @@ def a_restored_witness_learns_of_the_lone_leader_before_it_grants(_):
     leader.stop(signal.SIGKILL)
     await_problem(other, "no_quorum", leader.name + " has worked alone")
     expect_no_writes(other)
+
+
+@test(limit=180, needs=("ip", "nsenter"), soak="waits for addresses that do not respond")
+def a_recovery_of_a_copy_does_not_stop_the_original(_):
+    """The copy has the original's address, in a network from which only the witness can be reached."""
+    site = Site()
+    n1, laboratory = site.n1, networks.Switch()
+    copy = networks.Host(os.path.dirname(n1.root), "copy", laboratory, "10.0.1.1/24", "10.0.0.1/32")
+    site.witness_network.plug(laboratory, "eth1", "10.0.1.7/24")
+    copy.sh("ip route add 10.0.0.7 via 10.0.1.7")
+    work_alone(n1, site.n2)
+    n1.stop()
+    subprocess.run(["cp", "-a", n1.root + "/etc", n1.root + "/var", copy.root], check=True)
+    copy.write("etc/keelfs/member.env", n1.read("etc/keelfs/member.env").replace(n1.root, copy.root))
+    n1.start()
+    put(n1, "/after-the-copy")
+    tap.wait_until(lambda: "the witness lets" not in copy.run("recover", status=1), 60, "n1's probe")
+    contains(copy.run("recover", "--yes", "--switched-off", "n2", status=1), "this machine may be a copy")
+    put(n1, "/after-the-refusal")
 
 
 # --- the usual procedures ---
