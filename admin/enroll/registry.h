@@ -36,6 +36,7 @@ struct registry_status {
     bool has_leader; /* this member knows a leader, and can send to it */
     bool has_peer;   /* it is connected to another member */
     bool is_leader, is_learner, is_enabled;
+    bool leads_alone; /* with the witness's vote */
     struct membership_witness witness;
 };
 enum status registry_status(struct registry *r,

@@ -322,6 +322,25 @@ def a_dead_server_is_replaced_and_the_cluster_grows_to_three_and_back(_):
     expect_equal(value(n4, "/alone"), "only-on-one-disk")
 
 
+@test(limit=180, needs=("ip", "nsenter"), soak="waits for the old address to time out")
+def a_member_finds_the_lone_leader_that_has_moved_in_its_absence(_):
+    """The witness elects n1 before n1 has announced its new address. The test makes sure of that by closing n2's port."""
+    site = Site()
+    n1, n2 = site.members
+    work_alone(n1, n2)
+    n1.stop()
+    n1.sh("ip address flush dev eth0; ip address add 10.0.0.11/24 dev eth0")
+    n1.run("move", "--address", "10.0.0.11")
+    n2.launch()
+    await_problem(n2, "no_quorum", "n1 has worked alone")
+    n1.sh("ip rule add to 10.0.0.2 ipproto tcp dport 2381 unreachable")
+    n1.start()
+    tap.wait_until(lambda: "changed its peer URLs" in n1.log(), 60, "the new address in the member list")
+    n1.sh("ip rule del to 10.0.0.2")
+    await_ready(n2)
+    expect_equal(value(n2, "/alone"), "only-on-one-disk")
+
+
 @test(limit=180, soak="depends on the timeouts of the link")
 def a_lone_leader_that_is_stopped_hands_over_to_the_member_that_is_back(_):
     """n2's disk is so slow that it is still catching up at the stop."""
