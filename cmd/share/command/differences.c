@@ -61,6 +61,7 @@ static enum status read_offline(struct runner *r, struct fault *reterr)
 {
     struct ledger *l = &r->world.ledger;
     names_split(r->settings.ignore, &l->ignore);
+    names_split(r->settings.compiled, &l->ignore);
     enum status st =
         records_read_ledger(&r->records, RECORDS_LEDGER, &r->arena, l, reterr);
     for (size_t i = 0; i < l->roots_count; i++) {

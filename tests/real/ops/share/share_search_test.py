@@ -121,6 +121,11 @@ def the_table_and_the_flags_choose_between_reloads_and_restarts(_):
         printed = m.say("echo typo >/etc/app/conf && keelfs share --stop app 2>&1")
         expect("the edit of /etc/app/conf was not published" in printed, printed)
 
+        install(m, "postfix", {"/etc/postfix/conf": "0\n", "/etc/postfix/virtual.db": "built here\n",
+                               UNITS + "postfix.service": reader("/etc/postfix/conf", "ExecReload=true")})
+        printed = m.say("systemctl start postfix && keelfs share postfix --check true && keelfs share --stop postfix 2>&1")
+        expect("was not published" not in printed, "a compiled file is no edit: " + printed)
+
         install(m, "nginx", {"/etc/nginx/conf": "typo\n", UNITS + "nginx.service": reader("/etc/nginx/conf", "ExecReload=true")})
         m.must("systemctl start nginx")
         printed = m.say("keelfs share nginx && keelfs share --stop nginx && rm -r /cluster/etc/nginx")
