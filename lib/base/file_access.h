@@ -31,6 +31,9 @@ struct bytes file_acl_with_group(struct arena *arena, struct bytes acl,
                                  mode_t bits);
 /* Returns the mask as S_IRWXG bits, or 0 if the ACL has none. */
 mode_t file_acl_mask(struct bytes acl);
+/* Returns the mask that setfacl computes, likewise: the rights of the owning
+ * group and of all named entries together. */
+mode_t file_acl_computed_mask(struct bytes acl);
 
 struct file_access {
     mode_t mode;

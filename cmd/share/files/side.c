@@ -188,6 +188,9 @@ static int read_access(const struct side *s, struct reading *r)
                                        file_acl_group(labels.acl));
     r->entry.acl_mask = side_acl_mask(
         &(struct file_access){.mode = r->stat.st_mode, .labels = labels});
+    r->has_computed_mask =
+        labels.acl.size > 0 &&
+        (r->stat.st_mode & S_IRWXG) == file_acl_computed_mask(labels.acl);
     r->entry.uid = r->stat.st_uid;
     r->entry.gid = r->stat.st_gid;
     return error;

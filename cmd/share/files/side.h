@@ -59,11 +59,12 @@ struct reading {
     struct entry entry;
     bool is_mount_point; /* below a root */
     struct stat stat;
-    bool is_foreign;   /* a mount point, a special file, or too large */
-    bool is_open;      /* for writing; only known for a local file */
-    bool is_immutable; /* or append-only; likewise */
-    bool is_subvolume; /* of btrfs, below a local root */
-    uint64_t closure;  /* of a path in the source */
+    bool is_foreign;        /* a mount point, a special file, or too large */
+    bool is_open;           /* for writing; only known for a local file */
+    bool is_immutable;      /* or append-only; likewise */
+    bool is_subvolume;      /* of btrfs, below a local root */
+    bool has_computed_mask; /* see acl_masks.h */
+    uint64_t closure;       /* of a path in the source */
     enum obstacle obstacle;
     int fd; /* of a file or directory, or -1 */
 };

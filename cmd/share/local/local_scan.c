@@ -372,6 +372,7 @@ static void update(struct local_scan *s, struct share_path *p,
     p->is_open = r->is_open;
     p->is_immutable = r->is_immutable;
     p->is_subvolume = r->is_subvolume;
+    p->has_computed_mask = r->has_computed_mask;
     p->local_obstacle = r->obstacle;
     p->scanned.inode = is_settled ? r->stat.st_ino : 0;
     p->scanned.is_present = r->stat.st_mode != 0 || r->is_foreign;

@@ -60,13 +60,15 @@ void masks_follow_local(struct ledger *l)
         const bool has_base =
             p->base.kind == p->local.kind && p->base.acl_mask != 0;
         const uint16_t usual = has_base ? p->base.acl_mask : local;
+        const uint16_t gained = local & ~usual;
+        const uint16_t dropped = p->has_computed_mask ? usual & ~local : 0;
         struct entry *versions[] = {&p->base, &p->loaded, &p->shared,
                                     &p->packaged, &p->tried};
         for (size_t i = 0; i < count_of(versions); i++) {
             struct entry *e = versions[i];
             if (e->kind == p->local.kind) {
                 const uint16_t known = e->acl_mask != 0 ? e->acl_mask : usual;
-                mask_set(e, local != 0 ? known | (local & ~usual) : 0);
+                mask_set(e, local != 0 ? (known | gained) & ~dropped : 0);
             }
         }
     }

@@ -11,7 +11,10 @@
  * a *closure*: the new mask, and a number that tells it from earlier closures.
  * A machine that reads a new closure narrows its shared version's mask, which
  * is an ordinary incoming change. A wider mask is no edit, because another
- * machine's ACL may name other accounts. */
+ * machine's ACL may name other accounts.
+ *
+ * `setfacl -x` narrows the mask too, to the rights of the remaining entries.
+ * Such a *computed* mask takes nothing from any of them, so it is no edit. */
 #ifndef CMD_SHARE_RULES_ACL_MASKS_H
 #define CMD_SHARE_RULES_ACL_MASKS_H
 
@@ -34,7 +37,7 @@ void mask_receive(struct share_path *p, const struct entry *read,
                   uint64_t closure);
 
 /* Gives all versions of a path a local ACL that has come, gone, or got a wider
- * mask. Call it after reading either side. */
+ * or a computed mask. Call it after reading either side. */
 void masks_follow_local(struct ledger *l);
 
 #endif

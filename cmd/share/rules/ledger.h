@@ -152,8 +152,9 @@ struct share_path {
     bool is_foreign;    /* a mount point or a special file */
     bool is_open;       /* for writing */
     bool is_immutable;
-    bool is_subvolume; /* of btrfs, below a root */
-    bool needs_sync;   /* a power cut may still damage that version */
+    bool is_subvolume;      /* of btrfs, below a root */
+    bool has_computed_mask; /* see acl_masks.h */
+    bool needs_sync;        /* a power cut may still damage that version */
     enum file_hold hold;
     struct scanned_file scanned;
 

@@ -4,7 +4,9 @@
 machine's. The simulation in tests/cmd/share covers the orders in which changes can meet."""
 
 import contextlib
+import functools
 import glob
+import operator
 import os
 import re
 import shutil
@@ -669,6 +671,32 @@ def a_chmod_that_narrows_only_an_acls_mask_closes_every_copy(base):
         expect_equal(one.order("reset"), [])
         two.settle()
         expect_equal([masks(one)["kept"], masks(two)["kept"]], [4, 4], "the masks after --reset")
+
+
+@test(limit=90)
+def the_removal_of_an_acls_entry_closes_no_other_copy(base):
+    """`setfacl -x` narrows the mask to the rights of the remaining entries."""
+    def set_acl(top, users):
+        anyone, mask = 0xffffffff, functools.reduce(operator.or_, users.values(), 0)
+        entries = (1, 6, anyone), *((2, rights, uid) for uid, rights in users.items()), (4, 0, anyone), \
+            (16, mask, anyone), (32, 0, anyone)
+        os.setxattr(top + "/key", ACL, struct.pack("<I", 2) + b"".join(struct.pack("<HHI", *e) for e in entries))
+
+    for name in "etc/app", "two":
+        fill(base + "/" + name, {"key": b"0"})
+        try:
+            set_acl(base + "/" + name, {4242: 6} if name == "two" else {4243: 4, 4244: 6})
+        except OSError as error:
+            raise tap.Skip("cannot set an ACL: %s" % error)
+    with sharing(base, {}) as one, Share(base, base + "/a", one.source, base + "/two") as two:
+        two.settle()
+        loads = one.loads(), two.loads()
+        for users in {4243: 4}, {}:
+            set_acl(one.directory, users)
+            for share in one, two:
+                share.settle()
+            expect_equal(os.stat(two.directory + "/key").st_mode & 0o777, 0o660, "the other copy's mode")
+        expect_equal((one.loads(), two.loads()), loads, "the reloads")
 
 
 @test(limit=90)
