@@ -12,8 +12,9 @@
 
 /* Each chunk costs a round trip, but a large one delays the other responses on
  * a slow link. So a chunk gets the size that would have arrived in CHUNK_NS at
- * the rate of the last one. A member that needs less than NEAR_NS for a chunk
- * keeps that size, which saves its memory. */
+ * the rate of the last one, but at most twice that one's size, because a shaped
+ * link lets a short burst pass far faster than the rest. A member that needs
+ * less than NEAR_NS for a chunk keeps that size, which saves its memory. */
 #define CHUNK_NS (250 * NS_PER_MS)
 #define NEAR_NS  (10 * NS_PER_MS)
 /* A rate that is older than this is not used. */
@@ -41,9 +42,11 @@ static void note_rate(struct client_request *r, size_t chunk_size)
     struct client *c = r->client;
     const int64_t now_ns = loop_now_ns(), took_ns = now_ns - r->sent_ns;
     if (chunk_size >= EXTENSION_PART_MAX) { /* a shorter one shows no rate */
-        c->large_part.bytes = took_ns < NEAR_NS
-                                  ? chunk_size
-                                  : chunk_size * CHUNK_NS / (uint64_t)took_ns;
+        const int64_t assumed_ns =
+            took_ns > CHUNK_NS / 2 ? took_ns : CHUNK_NS / 2;
+        c->large_part.bytes =
+            took_ns < NEAR_NS ? chunk_size
+                              : chunk_size * CHUNK_NS / (uint64_t)assumed_ns;
         c->large_part.until_ns = now_ns + RATE_NS;
     }
 }

@@ -16,6 +16,7 @@ import time
 
 from harness import ROOT, calls, cluster, metrics, release, remote, rig, served, tap
 from harness.ports import free_ports
+from harness.relay import Relay
 from harness.tap import expect, expect_equal, test
 
 PROXY = os.path.join(ROOT, "tests/differential/proxy.py")
@@ -255,6 +256,28 @@ def a_distant_mount_reads_a_large_value_in_larger_parts(base):
         for read in (lambda _: calls.read(r + "/file"), from_log,
                      lambda _: calls.read("%s/.keelfs/at/%d/file" % (r, calls.revision(w) - 1))):
             tap.wait_until(lambda: is_cheap(read), 60, "fewer requests than parts of 256 KiB")
+
+
+@test(limit=180, soak="depends on the speed of a link")
+def a_burst_of_a_shaped_link_does_not_make_the_next_part_time_out(base):
+    class ShapedRelay(Relay):
+        """A token bucket lets 320 KiB pass at once, and then 1.2 Mbit/s."""
+        @staticmethod
+        def deliver(chunks, target):
+            rate, burst, paid_until = 150_000, 320 << 10, 0
+            with contextlib.suppress(OSError):
+                for due, data in iter(chunks.get, (0, b"")):
+                    paid_until = max(paid_until, due - burst / rate) + len(data) / rate
+                    time.sleep(max(max(due, paid_until) - time.monotonic(), 0))
+                    target.sendall(data)
+
+    value = os.urandom(2 << 20)
+    with cluster.running(cluster.members_of(base, 1)) as members, mounted(base, members[0], "w") as w, \
+            contextlib.closing(ShapedRelay(int(members[0].url.rsplit(":", 1)[1]), 0.02)) as relay, \
+            contextlib.closing(remote.Remote(base, relay.endpoint, "r", "timeout=5s")) as far:
+        calls.put(w + "/file", value)
+        far.start()
+        expect(calls.read(base + "/r/file") == value, "the value differs")
 
 
 @test(limit=180)
