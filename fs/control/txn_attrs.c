@@ -128,23 +128,39 @@ static void limit_value(struct fs *fs, struct kv_range_spec *get,
     *bytes_left -= get->keys_only ? 0 : item.value_size;
 }
 
+/* A directory's item lacks the revision of its marker. A remote mount's copy
+ * has the same marker from that revision up to the one of the response. */
+static bool is_same_version(const struct fs_call *c,
+                            const struct kv_item *peeked,
+                            const struct kv_item *got)
+{
+    if (!peeked->group) {
+        return peeked->mod_revision == got->mod_revision;
+    }
+    if (!fs_is_remote(c->fs)) {
+        return bytes_equal(peeked->attrs, got->attrs);
+    }
+    const int64_t copied = fs_status(c->fs).header.revision;
+    return got->mod_revision <= copied && copied <= c->txn.call.header.revision;
+}
+
 /* A remote member's response has no attribute records, so they come from the
  * mount's copy if that has the same version. */
-void fs_txn_attrs_put_stat(void *arg, struct buf *to,
+void fs_txn_attrs_put_stat(void *call, struct buf *to,
                            const struct kv_range_spec *get,
                            const struct kv_range_result *found)
 {
-    struct fs *fs = arg;
+    const struct fs_call *c = call;
+    struct fs *fs = c->fs;
     const struct kv_item *got = found->items_count > 0 ? found->items : NULL;
     struct kv_item item;
     struct fs_record record;
     struct stat attr;
     buf_printf(to, "%" PRId64, got != NULL ? got->mod_revision : 0);
-    if (got != NULL && !get->keys_only &&
-        fs_attr_peek(fs, get->keys.key, &attr) &&
+    const bool wants_attrs = !get->keys_only || fs_key_is_marker(get->keys.key);
+    if (got != NULL && wants_attrs && fs_attr_peek(fs, get->keys.key, &attr) &&
         kv_peek(fs->kv, get->keys.key, &item) &&
-        item.mod_revision == got->mod_revision &&
-        fs_record_read(item.attrs, &record)) {
+        is_same_version(c, &item, got) && fs_record_read(item.attrs, &record)) {
         struct reader xattrs = reader_of(record.xattrs);
         buf_printf(to, " %o %u %u ", attr.st_mode, attr.st_uid, attr.st_gid);
         words_quote(to, got->value);

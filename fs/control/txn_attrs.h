@@ -14,8 +14,9 @@ bool fs_txn_attrs_wait(struct fs_call *c, const struct txn_text *t,
  * transaction is sent. */
 enum status fs_txn_attrs_prepare(struct fs *fs, struct txn_text *t,
                                  struct fault *reterr) MUST_USE;
-/* For txn_text_result(): appends the line of one `get --stat`. */
-void fs_txn_attrs_put_stat(void *fs, struct buf *to,
+/* For txn_text_result(): appends the line of one `get --stat`. `call` is the
+ * fs_call that has got the response. */
+void fs_txn_attrs_put_stat(void *call, struct buf *to,
                            const struct kv_range_spec *get,
                            const struct kv_range_result *found);
 

@@ -157,8 +157,9 @@ def a_transaction_creates_private_files_and_reads_their_modes(tree):
     expect_equal(os.getxattr(tree.b + "/modes", "user.keelfs.role_keys"), b"closed", "the mark that mkdir sets too")
     expect_equal([os.getxattr(tree.b + "/modes", name) for name in ("user.a", "user.b")], [b"a", b""])
     made = int(os.getxattr(tree.b + "/modes/key", "user.keelfs.mod_revision"))
-    expect_equal(ask(tree.b, "\nget --stat /modes/key\nget --stat /modes/\nget --stat /modes/none\n\n\n"),
-                 'SUCCESS\n\n%d 100640 54321 54322 "a\\n\\xff" "user.note" "hi"\n\n%d\n\n0\n' % (made, made))
+    expect_equal(ask(tree.b, "\nget --stat /modes/key\nget --stat /modes/none\n\n\n"),
+                 'SUCCESS\n\n%d 100640 54321 54322 "a\\n\\xff" "user.note" "hi"\n\n0\n' % made)
+    expect_equal(ask(tree.b, "\nget --stat /modes/\n\n\n"), 'SUCCESS\n\n%d 40750 0 0 "" "user.a" "a" "user.b" ""\n' % made)
     expect_equal(ask(tree.a, 'mod("/modes/", "/modes0") < "%d"\n\n\n\n' % made), "FAILURE\n")
     for line in ('put --mode=700 /modes/ ""', "put --mode=9 /modes/x 1", "put --uid=1 /modes/x 1", "get --stat --prefix /",
                  "put --mode=600 --xattr=trusted.a=00 /modes/x 1", "put --mode=600 --xattr=user.keelfs.lease=00 /modes/x 1",
