@@ -250,18 +250,20 @@ static int read_path(struct source *s, struct share_path *p, int64_t revision,
     return r.entry.kind == ENTRY_FILE ? read_attributes(s, r.fd, p) : 0;
 }
 
-/* Takes only an ordinary file that is still as it was listed. */
+/* Takes only an ordinary file or a directory that is still as it was listed. */
 static void take_stat(struct source *s, const struct listed_path *listed,
                       const struct script_stat *found)
 {
     struct share_path *p = listed->path;
-    struct entry e = {.kind = ENTRY_FILE,
-                      .mode = found->mode & 0777,
+    const bool is_directory = listed->is_directory;
+    struct entry e = {.kind = is_directory ? ENTRY_DIRECTORY : ENTRY_FILE,
+                      .mode = found->mode & (is_directory ? 07777 : 0777),
                       .uid = found->uid,
                       .gid = found->gid};
     if (found->has_contents && found->revision == listed->revision &&
-        found->mode == (S_IFREG | e.mode) &&
-        blobs_put(s->side.blobs, buf_bytes(&found->contents), &e) == 0) {
+        found->mode == ((is_directory ? S_IFDIR : S_IFREG) | e.mode) &&
+        (is_directory ||
+         blobs_put(s->side.blobs, buf_bytes(&found->contents), &e) == 0)) {
         s->changes++;
         mask_receive(p, &e, found->closure);
         p->shared_obstacle = OBSTACLE_NONE;
@@ -278,10 +280,11 @@ static int read_batch(struct source *s, const struct listed_path **all,
     scoped_buf response = {0};
     for (size_t i = 0; i < count; i++) {
         const char *key = (const char *)all[i]->node.key.data;
-        script_stat(
-            &t,
-            (struct store_key){.top = s->roots[key_root(key)].key, .key = key},
-            true);
+        script_stat(&t,
+                    (struct store_key){.top = s->roots[key_root(key)].key,
+                                       .key = key,
+                                       .is_directory = all[i]->is_directory},
+                    true);
     }
     int error = script_run(&t, s->mount, &response);
     const char *at = buf_text(&response);
@@ -298,6 +301,17 @@ static int read_batch(struct source *s, const struct listed_path **all,
     return error;
 }
 
+/* A root directory is read singly, because its revision changes with each
+ * trial. A batch names no authors, which matter only for files. */
+static bool fits_batch(const struct source *s, const struct listed_path *listed)
+{
+    const struct share_path *p = listed->path;
+    const bool is_root = key_rest(p->key)[0] == '\0';
+    return listed->revision > 0 && listed->revision != p->revision &&
+           (listed->is_directory ? !is_root : !needs_authors(s)) &&
+           obstacle_of_key(p->key) == OBSTACLE_NONE;
+}
+
 /* Reading a file costs seven requests. What this leaves out, for whatever
  * reason, read_path() reads afterwards. */
 static int read_in_batches(struct source *s, const struct source_list *list,
@@ -309,9 +323,7 @@ static int read_in_batches(struct source *s, const struct source_list *list,
     for (struct omap_node *n = omap_first(&list->paths);
          n != NULL && error == 0;) {
         const struct listed_path *listed = (struct listed_path *)n;
-        const struct share_path *p = listed->path;
-        if (listed->revision > 0 && listed->revision != p->revision &&
-            !listed->is_directory && obstacle_of_key(p->key) == OBSTACLE_NONE) {
+        if (fits_batch(s, listed)) {
             batch[count++] = listed;
         }
         n = omap_next(n);
@@ -482,8 +494,7 @@ static int read_once(struct source *s, bool *ret_has_changed,
     if (error == 0) {
         expire(s->side.ledger);
         match_list(s, &list);
-        if (!needs_authors(s) &&
-            read_in_batches(s, &list, BATCH_MAX) == E2BIG) {
+        if (read_in_batches(s, &list, BATCH_MAX) == E2BIG) {
             (void)read_in_batches(s, &list, BATCH_SMALL);
         }
         /* So far, the ledger has only got the versions that the list names. */

@@ -317,7 +317,30 @@ static void check_stored(struct check *c, const struct owned_file *f,
     }
 }
 
-/* Only for root's files is it certain how their owners are stored. */
+/* Only for root's paths is it certain how their owners are stored. */
+static bool belongs_to_root(const struct entry *e)
+{
+    return e->uid == 0 && e->gid == 0;
+}
+
+/* Root's public paths raise no finding. */
+static bool may_have_findings_below(const struct ledger *l, const char *key)
+{
+    for (const struct share_path *p = NULL;
+         (p = ledger_next_below(l, key, p)) != NULL;) {
+        const struct entry *e = &p->shared;
+        const mode_t type = e->kind == ENTRY_DIRECTORY ? S_IFDIR : S_IFREG;
+        const struct owned_file f = {.attr.st_mode = type | e->mode};
+        const bool has_mode =
+            e->kind == ENTRY_FILE || e->kind == ENTRY_DIRECTORY;
+        if (has_mode &&
+            (!belongs_to_root(e) || is_private_to(&f, ACCOUNT_USER))) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static bool recall_file(struct owners_walk *w, const char *path,
                         struct stat *ret)
 {
@@ -326,10 +349,14 @@ static bool recall_file(struct owners_walk *w, const char *path,
     buf_printf(&key, "A/%s", path);
     const struct share_path *p =
         (void *)omap_find(&c->known->paths, buf_bytes(&key));
-    const bool is_roots = p != NULL && p->shared.kind == ENTRY_FILE &&
-                          p->shared.uid == 0 && p->shared.gid == 0;
-    *ret = (struct stat){.st_mode = is_roots ? S_IFREG | p->shared.mode : 0};
-    return is_roots;
+    if (p == NULL || !belongs_to_root(&p->shared)) {
+        return false;
+    }
+    const bool is_file = p->shared.kind == ENTRY_FILE;
+    *ret = (struct stat){.st_mode =
+                             (is_file ? S_IFREG : S_IFDIR) | p->shared.mode};
+    return is_file || (p->shared.kind == ENTRY_DIRECTORY &&
+                       !may_have_findings_below(c->known, p->key));
 }
 
 static int check_file(struct owners_walk *w, const struct owned_file *f)

@@ -22,8 +22,8 @@ struct owners_walk {
      * errno that ends the walk. */
     int (*visit)(struct owners_walk *w, const struct owned_file *f);
     /* If set, it can spare a lookup of the file `path`, by returning true with
-     * the mode and owners of a regular file. That is visited with the `fd` -1.
-     */
+     * its mode and owners. It is then visited with the `fd` -1, and nothing
+     * below it is. */
     bool (*recall)(struct owners_walk *w, const char *path, struct stat *ret);
     struct buf path; /* after a failure, the file that has caused it */
 };

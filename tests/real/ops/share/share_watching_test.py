@@ -65,6 +65,21 @@ def an_edit_makes_the_share_look_at_no_other_shared_file(base):
 
 
 @test(limit=90, needs=["strace"])
+def a_join_looks_at_no_directory_of_root_singly(base):
+    """The check of the owners must still find a key without an account."""
+    with mounted(base) as root:
+        fill(root, "app/sites/one/conf", "app/sites/two/conf", "app/tls/old/key")
+        os.chmod(root + "/app/sites/two", 0o2775)
+        os.chown(root + "/app/tls/old/key", 54321, 0)
+        os.chmod(root + "/app/tls/old/key", 0o600)
+        with Share(base, root, root + "/app", base + "/etc", traced(base)) as share:
+            share.order("wait")
+            tap.wait_until(lambda: "tls/old/key is private" in share.field("findings"), 30, "the check of the owners")
+            expect_equal(os.stat(share.directory + "/sites/two").st_mode, 0o42775)
+            expect_equal(calls_since(base, 0, re.escape(root) + r'/app/sites/\w+>, ""'), [], "the looks at directories")
+
+
+@test(limit=90, needs=["strace"])
 def an_idle_share_does_nothing_and_its_restart_reads_no_shared_file(base):
     with mounted(base) as root:
         fill(base + "/etc", "conf", "sub/conf")
