@@ -8,6 +8,7 @@ import json
 import os
 import shutil
 import subprocess
+import time
 
 from harness import calls, cluster, joined, membership, metrics, remote, rig, served, tap
 from harness.tap import expect, expect_equal, test
@@ -149,6 +150,26 @@ def the_space_check_counts_the_names_of_deleted_keys(base):
             expect_equal(backups(folder), [])
     finally:
         subprocess.run(["umount", "-l", folder], check=True)
+
+
+@test(limit=200, soak="waits until a backup is due")
+def a_backup_that_found_no_leader_follows_the_election(base):
+    with cluster.Cluster(base, 0) as g:
+        g.together(["n1", "n2"])
+        m, other = g.members
+        folder, member_id = base + "/backups", int(calls.attribute(m.root, "member_id"), 16)
+        m.stop()
+        os.mkdir(folder)
+        almost_an_hour_ago = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(time.time() - 3600 + 10 * tap.SLOW))
+        calls.put("%s/keelfs-%016x-%s.snapshot" % (folder, member_id, almost_an_hour_ago), b"")
+        m.arguments += ["--backup-dir", folder, "--backup-interval", "1h"]
+        m.start()
+        other.stop()
+        tap.wait_until(lambda: m.said("not up to date with the cluster"), 30, "the failure", pause=0.1)
+        failed = time.monotonic()
+        other.start()
+        tap.wait_until(lambda: m.said("saved backup"), 70, "the backup", pause=0.1)
+        expect(time.monotonic() - failed < 55, "the backup has waited for the retry after a minute")
 
 
 def await_saves(machine, count):
