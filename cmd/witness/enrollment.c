@@ -75,6 +75,7 @@ int ctl_witness_remove(const struct args *a)
     retire_previous(response);
     (void)puts(fields_has(response, "previous-address", "")
                    ? "Nothing to do: the cluster has no witness."
-                   : "A cluster of two members now stops if either fails.");
+                   : "Without a witness, the cluster needs three members to "
+                     "survive the loss of one.");
     return 0;
 }
