@@ -112,6 +112,15 @@ def a_token_admits_one_cluster(base):
     expect_equal(inspect(witness, a).verdict, wire.UNKNOWN)
 
 
+@test(needs=["unshare"])
+def status_on_the_witness_points_to_a_member(base):
+    rig.need_root("a network namespace")
+    witness = Witness(base)
+    witness.init()
+    witness.wrap = ["unshare", "--net"]  # it tries the default port, which the host may use
+    expect_refusal(witness.run("status", status=3), "Run 'keelfs status' on a member")
+
+
 @test(needs=NEEDS)
 def a_removed_member_cannot_bring_back_an_old_list(base):
     witness, a, b, c = new_witness(base)
