@@ -98,7 +98,9 @@ def status_warns_while_the_last_reload_has_failed(base):
         m.put("/etc/systemd/system/app.service", unit)
         m.say("systemctl daemon-reload && systemctl reset-failed && systemctl start %s app" % SHARE)
         m.say("touch /run/broken && echo typo >>/etc/app/conf")
-        m.eventually("systemctl is-failed keelfs-reload@app")
+        # The trial repeats the reload of a service that has just started, and a reload that runs has not failed yet.
+        m.eventually("keelfs status -w json | grep -o share_held_back")
+        m.say("systemctl is-failed keelfs-reload@app")
         m.say("keelfs status; [ $? = 1 ]", "reload of the shared service app has failed")
         if unit == service:  # the reload alone does not start it
             m.say("systemctl start keelfs-reload@app")
