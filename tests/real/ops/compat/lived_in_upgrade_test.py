@@ -1,7 +1,8 @@
 #!/usr/bin/env -S PYTHONPATH=tests python3
 # test: "lived_in_upgrade" tier=systemd seconds=1200
 """Upgrades the cluster of lived_in.py from the previous release and takes it back, as UPGRADE.md says, while every machine
-writes, and asks its shared nginx and HAProxy. The output is a transcript. It takes the variable of harness/packages.py."""
+writes, runs a job under `flock`, and asks its shared nginx and HAProxy. The output is a transcript. It takes the variable
+of harness/packages.py."""
 
 import functools
 
@@ -21,6 +22,7 @@ ASKER = """while sleep 0.3; do
 done
 """ % " ".join(str(port) for _, port, _ in DAEMONS.values())
 DAEMON_PIDS = "systemctl show -P MainPID " + " ".join(DAEMONS)
+JOB = "while sleep 1; do touch /run/job.step; done"
 
 
 def edit_daemons(c, m):
@@ -49,6 +51,21 @@ def expect_no_outage(pids):
         m.run("systemctl is-active asker")
         expect_equal(m.run("cat /root/outages"), "", "failed requests on " + m.name)
         expect_equal(m.run(DAEMON_PIDS), before, "the daemons' pids on " + m.name)
+
+
+def start_jobs(c):
+    """Each machine's job has its own lock, for the whole test."""
+    for m in c.all:
+        m.say("systemd-run -q -u job flock /cluster/job-%s.lock sh -c '%s'" % (m.name, JOB))
+        m.eventually("test -e /run/job.step")
+
+
+def expect_jobs_keep_their_locks(c):
+    for m in c.all:
+        m.say("systemctl is-active job && rm /run/job.step")
+        m.eventually("test -e /run/job.step")
+        other = c.n2 if m is c.n1 else c.n1
+        other.say("flock -n -E 7 /cluster/job-%s.lock true; [ $? = 7 ]" % m.name)
 
 
 def install_packages(paths, m):
@@ -115,6 +132,7 @@ def upgrade_and_go_back(base, install, previous, current):
         start_writers(m)
     c.probe()
     pids = share_daemons(c)
+    start_jobs(c)
     for m in *c.all, c.standby:
         m.eventually("keelfs status", 120)
     known = {m: problems(m) for m in (*c.all, c.standby)}
@@ -123,6 +141,7 @@ def upgrade_and_go_back(base, install, previous, current):
         roll(c, functools.partial(install, files))
         expect_all_well(c, known)
         expect_no_outage(pids)
+        expect_jobs_keep_their_locks(c)
         hand_over(c)
     tap.note("=== boot with what the newer release has left")
     for m in c.n3, c.web:
