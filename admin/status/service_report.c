@@ -29,12 +29,17 @@ static void put_name(struct buf *to, const char *name)
     }
 }
 
-/* A long one is left out, so that it displaces no other service's row. */
-static void put_summary(struct buf *to, const char *summary)
+/* Leaves it out unless it fits into the *left bytes that the rows have left. */
+static void put_summary(struct buf *to, const struct service_row *row,
+                        size_t *left)
 {
-    if (summary[0] == '\0' || strlen(summary) > SUMMARY_SIZE_MAX) {
+    const char *summary =
+        row->code != NULL && row->summary != NULL ? row->summary : "";
+    const size_t size = strlen(summary);
+    if (size == 0 || size > SUMMARY_SIZE_MAX || size >= *left) {
         return;
     }
+    *left -= size + 1;
     buf_append_byte(to, ',');
     for (; *summary != '\0'; summary++) {
         buf_append_byte(to, *summary == ' ' ? ',' : (uint8_t)*summary);
@@ -53,7 +58,6 @@ static void put_row(struct buf *to, const struct service_row *row)
         buf_printf(to, "%s,%s,", holds ? SERVICE_HOLDING : SERVICE_FAILING,
                    row->code);
         put_name(to, row->culprit);
-        put_summary(to, row->summary != NULL ? row->summary : "");
     }
 }
 
@@ -75,6 +79,7 @@ void service_report_write(const struct service_row *rows, size_t count,
     for (size_t i = 0; i < count; i++) {
         if (fits[i]) {
             put_row(to, &rows[i]);
+            put_summary(to, &rows[i], &left);
             written++;
         }
     }

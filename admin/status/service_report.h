@@ -40,7 +40,8 @@ struct service_row {
     bool may_pass;       /* the failure is normal during a start */
 };
 
-/* Keeps the order. If not all rows fit, failures take precedence. */
+/* Keeps the order. If not all rows fit, failures take precedence. Summaries
+ * get only the room that remains. */
 void service_report_write(const struct service_row *rows, size_t count,
                           size_t size_max, struct buf *to);
 /* Reads this machine's report into *ret, which is left empty without one. */
