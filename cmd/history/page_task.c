@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "api/http/page_tasks.h"
+#include "cmd/common/core_dump.h"
 #include "cmd/ctl/binary_data.h"
 #include "cmd/ctl/commands.h"
 #include "cmd/ctl/json_result.h"
@@ -23,9 +24,9 @@
 #include "lib/base/text.h"
 #include "lib/net/dial.h"
 
-#define INPUT_MAX  ((size_t)32 << 20)
-#define WORDS_MAX  32
-#define MEMORY_MIN ((uint64_t)256 << 20)
+#define INPUT_MAX     ((size_t)32 << 20)
+#define WORDS_MAX     32
+#define MEMORY_WANTED ((uint64_t)256 << 20)
 
 const struct args *page_args(const struct ctl_flag *flags,
                              const char *const *words)
@@ -66,13 +67,28 @@ static void lower_limit(int resource, uint64_t bytes)
     }
 }
 
-/* A plan holds all values that it restores, in the cgroup of the member. */
+/* A plan holds all values that it restores, in the cgroup of the member. So
+ * even a small member gives it at most half of its memory. */
 static void limit_memory(void)
 {
 #ifndef __SANITIZE_ADDRESS__ /* which reserves terabytes */
-    const uint64_t share = capacity_memory_bytes() / 8;
-    lower_limit(RLIMIT_DATA, share > MEMORY_MIN ? share : MEMORY_MIN);
+    const uint64_t memory = capacity_memory_bytes(), eighth = memory / 8;
+    lower_limit(RLIMIT_DATA, eighth > MEMORY_WANTED ? eighth : MEMORY_WANTED);
+    lower_limit(RLIMIT_DATA, memory / 2);
 #endif
+}
+
+/* If the machine runs out of memory, the kernel must not choose the member.
+ * The file belongs to root while the process cannot dump its core. */
+static void volunteer_for_oom_killer(void)
+{
+    (void)prctl(PR_SET_DUMPABLE, 1);
+    const int fd = open("/proc/self/oom_score_adj", O_WRONLY | O_CLOEXEC);
+    if (fd >= 0) {
+        (void)!file_write_all(fd, bytes_of("1000"));
+        (void)close(fd);
+    }
+    core_dump_disable();
 }
 
 /* The parent's variables must not add a user or a certificate to the flags. */
@@ -186,6 +202,7 @@ int ctl_page_task(const struct args *a)
                             "changes', 'keelfs undo' or 'keelfs revert'");
     }
     (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
+    volunteer_for_oom_killer();
     (void)prctl(PR_SET_NAME, "keelfs-page"); /* instead of "exe" */
     lower_limit(RLIMIT_FSIZE, PAGE_TASK_OUTPUT_MAX);
     drop_client_variables();
