@@ -48,7 +48,7 @@ const problemBox = ({ text, fix, files = [], has_more: hasMore, machines }) => e
 // A record has more details than the report of the same problem.  Machines that fail alike have the same text.
 function problemsOf(reports, recorded) {
   const isRecorded = ({ code, machines }) => machines.every(name => recorded.some(one => one.code === code && one.machines.includes(name)));
-  const all = [...recorded, ...reports.filter(report => report.code && !isRecorded(report))];
+  const all = [...recorded, ...reports.filter(report => report.text && !isRecorded(report))];
   return all.filter((problem, i) => all.findIndex(other => other.text === problem.text && other.fix === problem.fix) === i);
 }
 
