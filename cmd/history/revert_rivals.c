@@ -94,3 +94,31 @@ void revert_refuse_rivals(const struct revert_plan *plan)
         }
     }
 }
+
+/* Returns 1 if the entry creates its key, -1 if it deletes it, and else 0. */
+static int change_of_existence(const struct revert_entry *e)
+{
+    if (e != NULL && e->action == REVERT_DELETE) {
+        return -1;
+    }
+    return e != NULL && e->action == REVERT_PUT && e->now.kv == NULL ? 1 : 0;
+}
+
+const struct revert_entry *revert_find_swap(const struct revert_plan *plan)
+{
+    for (size_t i = 0; i < plan->count; i++) {
+        const struct bytes key = plan->entries[i].key;
+        const int change = change_of_existence(&plan->entries[i]);
+        for (size_t size = 1; change != 0 && size < key.size; size++) {
+            const struct bytes name = {key.data, size};
+            const struct revert_entry *file =
+                key.data[size] == '/' && !revert_is_marker(name)
+                    ? revert_plan_find(plan, name)
+                    : NULL;
+            if (change_of_existence(file) == -change) {
+                return file;
+            }
+        }
+    }
+    return NULL;
+}

@@ -18,5 +18,8 @@ void revert_note_spared_key(struct revert_plan *plan, struct bytes key);
  * delete. The plan's entries must be sorted. An undo reports its rivals as
  * conflicts instead (undo_conflicts.c). */
 void revert_refuse_rivals(const struct revert_plan *plan);
+/* Returns the entry of a file that the plan deletes to restore a directory of
+ * that name, or restores in place of a directory. NULL if there is none. */
+const struct revert_entry *revert_find_swap(const struct revert_plan *plan);
 
 #endif

@@ -54,8 +54,8 @@ def the_path_of_a_directory_selects_everything_in_it(base):
         listed, good = shell(LIST, root + "/d"), calls.revision(root)
         shell("echo 2 >d2/f; echo 2 >d.txt", root)
         for change, path, flags in (("echo 2 >d/sub/f; touch d/new", "d", []), ("rm -r d", "d", []),
-                                    ("rm -r d", "d", ["--prefix"]), ("rm -r d", "d/", []), ("rm -r d; echo x >d", "d", []),
-                                    ("rm -r d/sub", "d/.", []), ("rm -r d", "d/sub/f", [])):
+                                    ("rm -r d", "d", ["--prefix"]), ("rm -r d", "d/", []),
+                                    ("rm -r d; echo x >d", "d", ["--yes"]), ("rm -r d/sub", "d/.", []), ("rm -r d", "d/sub/f", [])):
             shell(change, root)
             expect("/d/sub/f" in run(server, "diff", good, path, "--name-only", cwd=root).stdout, change)
             run(server, "revert", path, "--to", good, *flags, cwd=root)
@@ -357,7 +357,12 @@ def a_revert_turns_no_live_file_into_a_directory_or_the_reverse(base):
             expect(done.returncode == 1 and why in done.stderr, "%s: %s" % (words, done.stdout + done.stderr))
             expect_equal(shell(LIST, roots[0]), live, words)
         run(server, "lease", "revoke", lease)
-        run(server, "revert", "--prefix", "/d/", "--to", good)  # this deletes what is in the way
+        live = shell(LIST, roots[0])
+        for prefix, why in ("/d/", "/d/e is now a file"), ("/d/f", "/d/f is now a directory"):
+            done = remote.run("--endpoints", server.endpoint, "revert", "--to", str(good), "--prefix", prefix)
+            expect(done.returncode != 0 and why in done.stderr and "--yes" in done.stderr, done.stdout + done.stderr)
+            expect_equal(shell(LIST, roots[0]), live, prefix)
+        run(server, "revert", "--prefix", "/d/", "--to", good, "--yes")  # this deletes what is in the way
         expect_equal(shell(LIST, roots[0]), old, "the whole directory")
 
 
