@@ -55,7 +55,8 @@ def the_path_of_a_directory_selects_everything_in_it(base):
         shell("echo 2 >d2/f; echo 2 >d.txt", root)
         for change, path, flags in (("echo 2 >d/sub/f; touch d/new", "d", []), ("rm -r d", "d", []),
                                     ("rm -r d", "d", ["--prefix"]), ("rm -r d", "d/", []),
-                                    ("rm -r d; echo x >d", "d", ["--yes"]), ("rm -r d/sub", "d/.", []), ("rm -r d", "d/sub/f", [])):
+                                    ("rm -r d; echo x >d", "d", ["--yes"]), ("rm -r d/sub", "d/.", []),
+                                    ("rm -r d", "d/sub/f", [])):
             shell(change, root)
             expect("/d/sub/f" in run(server, "diff", good, path, "--name-only", cwd=root).stdout, change)
             run(server, "revert", path, "--to", good, *flags, cwd=root)
