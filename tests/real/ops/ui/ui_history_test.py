@@ -10,6 +10,7 @@ import contextlib
 import json
 import os
 import pathlib
+import select
 import socket
 from typing import Any
 
@@ -64,6 +65,11 @@ def start_task(s: PageHost, token: str = "", **request: Any) -> socket.socket:
     connection.sendall(("POST /v3/page/history HTTP/1.1\r\nHost: 127.0.0.1\r\nAuthorization: %s\r\nContent-Length: %d\r\n\r\n%s"
                         % (token, len(body), body)).encode())
     return connection
+
+
+def count_refused(connections: list[socket.socket]) -> int:
+    answered = select.select(connections, [], [], 0)[0]
+    return sum(one.recv(12, socket.MSG_PEEK) == b"HTTP/1.1 429" for one in answered)
 
 
 def task_processes(s: PageHost) -> dict[str, bytes]:
@@ -162,13 +168,14 @@ def tasks_are_limited_in_number_and_end_with_their_requests(b: Browser, s: PageH
             other.kill()
         tap.wait_until(lambda: "leader" not in status(), 30, "the loss of the leader")
         with contextlib.ExitStack() as stack:
-            for _ in range(16):
-                stack.enter_context(start_task(own, app, **folder("/")))
+            # The member may read these in any order, so any one of them is the one too many.
+            connections = [stack.enter_context(start_task(own, app, **folder("/"))) for _ in range(17)]
+            tap.wait_until(lambda: count_refused(connections), 10, "a refusal")
             tap.wait_until(lambda: len(task_processes(own)) == 2, 10, "two processes")
             expect_equal(set(task_processes(own).values()), {b"keelfs\0page-task\0"}, "the command lines")
             expect(not any(app.encode() in pathlib.Path("/proc", pid, "environ").read_bytes() for pid in task_processes(own)),
                    "the token is in the environment")
-            expect_equal(own.http("POST", "/v3/page/history", json.dumps(folder("/")), Authorization=app)[0], 429)
+            expect_equal(count_refused(connections), 1, "the refused tasks")
             expect_equal(task(own, root, serializable=True, **folder("/"))[0]["changes"], [], "another user's list")
             expect(len(task_processes(own)) <= 2, "one user has more than half of the processes")
         tap.wait_until(lambda: not task_processes(own), 10, "the end of the processes")
