@@ -266,7 +266,7 @@ def revert_says_what_it_deletes_and_how_to_get_it_back(base: str) -> None:
         revision = calls.revision(root)
         before = shell("rm f; mkdir f g; touch f/x;" + LISTING, root)
         for path, where in (("./f", root), (".", root + "/g")):
-            said = remote.run("--endpoints", server.endpoint, "revert", path, "--to", str(revision), cwd=where).stderr
+            said = remote.run("--endpoints", server.endpoint, "revert", path, "--to", str(revision), "--yes", cwd=where).stderr
             remote.run(*shlex.split(said.split("run: keelfs ")[1]), cwd=root)
             expect_equal(shell(LISTING, root), before, path)
 
