@@ -103,6 +103,7 @@ def the_kernel_kills_a_task_before_the_member(_: str) -> None:
 def a_task_gets_only_a_part_of_a_small_memory(base: str) -> None:
     """Danger: an undo in the page takes all of a container's memory, and the kernel kills the member."""
     rig.skip_with_asan("a limit of the data segment")
+    rig.allow_crashes("keelfs-page")  # a failed allocation ends the task's process
     with memory_limit.member(base, 128 * MIB) as member:
         def remove(count: int) -> int:
             for n in range(count):
