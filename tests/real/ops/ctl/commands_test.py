@@ -246,7 +246,7 @@ def json_has_what_the_text_has(_):
     expect_equal([base64.b64decode(text) for text in (change["key"], change["old"]["value"], change["new"]["value"])],
                  [b"/d/k", b"1", b"2"])
     expect_equal(ask("revert", "/d/k", "--to", old)["revision"], int(revision(n1)), "the revert's revision")
-    expect_equal(ask("deploy", "app", "--status"), {"stable": None, "trial": None, "failed": None,
+    expect_equal(ask("deploy", "app", "--status"), {"stable": None, "trial": None, "failed": None, "failed_message": None,
                                                     "releases": [], "machines": []})
 
 
