@@ -322,7 +322,7 @@ def revert_restores_modes_owners_and_kinds_in_one_revision(base):
             expect_equal(shell(change, top), "")
             shell(LIST, roots[1] + "/t")  # that mount knows the files, too
             before = calls.revision(roots[0])
-            said = revert(server, revision, "/t/", "--prefix").stderr.splitlines()
+            said = revert(server, revision, "/t/", "--prefix", "--yes").stderr.splitlines()
             expect_equal([line for line in said if not line.startswith("deleted /t/")], [], change)
             expect_equal(calls.revision(roots[0]), before + 1, "revisions")
             for root in roots:
