@@ -9,6 +9,7 @@
 #include "cmd/local/local_machine.h"
 #include "cmd/local/share_name.h"
 #include "cmd/local/units.h"
+#include "cmd/share/cluster/source.h"
 #include "cmd/share/owners/owners.h"
 #include "lib/base/path.h"
 #include "lib/base/quote.h"
@@ -226,8 +227,15 @@ void rebuild_print(void)
     if (geteuid() != 0 || !share_settings_load("keelfs", &variables)) {
         return;
     }
-    read_all(&arena, share_settings_of(&arena, "keelfs", &variables).mount,
-             &ds);
+    const char *mount = share_settings_of(&arena, "keelfs", &variables).mount;
+    (void)fflush(stdout);
+    if (!source_is_reachable(mount)) { /* a read would wait for the cluster */
+        ctl_note("Note: the mount at %s does not work, so the cluster's shares "
+                 "are not listed.",
+                 mount);
+        return;
+    }
+    read_all(&arena, mount, &ds);
     while (ds.printed < ds.count) {
         put_next(&text, &ds);
     }
@@ -235,7 +243,6 @@ void rebuild_print(void)
         definition_fini(&ds.all[i]);
     }
     if (text.size > 0) {
-        (void)fflush(stdout);
         (void)fprintf(stderr,
                       "\nThese commands give %s the cluster's shares, once the "
                       "services are installed:\n%s",
