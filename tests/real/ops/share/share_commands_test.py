@@ -52,5 +52,19 @@ def the_listing_does_not_wait_for_a_quorum(base):
         expect("/etc/web" in table and "does not work" in note, table + note)
 
 
+@test(limit=30, needs=("unshare",))
+def removing_the_package_keeps_only_the_replaced_files(base):
+    records = base + "/var/lib/keelfs-share"
+    run_on_machine(base, "sh", PRERM, "remove", DPKG_ROOT=base)  # without any share
+    for folder in "web/blobs", "web/replaced/1", "mail":
+        os.makedirs(records + "/" + folder)
+    for file in "web/ledger", "web/blobs/1", "web/replaced/1/conf", "mail/ledger", "mail/reads":
+        calls.put(records + "/" + file, b"")
+    run_on_machine(base, "sh", PRERM, "remove", DPKG_ROOT=base)
+    left = [os.path.relpath(os.path.join(at, name), records)
+            for at, folders, files in os.walk(records) for name in folders + files]
+    expect_equal(left, ["web", "web/replaced", "web/replaced/1", "web/replaced/1/conf"])
+
+
 if __name__ == "__main__":
     tap.main(__doc__, lambda options: rig.NoNode())
