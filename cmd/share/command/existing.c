@@ -2,6 +2,7 @@
 
 #include <glob.h>
 #include <stdio.h>
+#include <unistd.h>
 
 #include "cmd/common/listing.h"
 #include "cmd/ctl/message.h"
@@ -168,6 +169,13 @@ void existing_warn_readers(const char *name, const char *root)
     }
 }
 
+/* On a machine without D-Bus, systemd answers only root. */
+static bool may_ask_systemd(struct arena *arena)
+{
+    return geteuid() == 0 ||
+           unit_read_one(arena, PREFIX "keelfs" SUFFIX) != NULL;
+}
+
 /* Most machines with an agent have never had a share, and need not ask systemd.
  */
 enum status shares_check_agent(const struct agent_settings *agent,
@@ -177,7 +185,8 @@ enum status shares_check_agent(const struct agent_settings *agent,
     char real[PATH_MAX];
     struct machine m;
     machine_open(&m);
-    if (!m.has_systemd || !file_exists(m.root, SHARE_RECORDS_DIR)) {
+    if (!m.has_systemd || !file_exists(m.root, SHARE_RECORDS_DIR) ||
+        !may_ask_systemd(&arena)) {
         return ST_OK;
     }
     const struct shares shares = find_all(&arena);

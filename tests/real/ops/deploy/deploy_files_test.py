@@ -208,6 +208,24 @@ def an_agent_without_root_installs_read_only_directories(base):
 
 
 @test(limit=60)
+def an_agent_without_root_runs_on_a_machine_with_shares_but_no_dbus(base):
+    rig.need_root("running as another user")
+    with Deployment(base) as s:
+        a = s.agent("a", report=False, commands=(), install="files")
+        a.binary = shutil.copy(rig.keelfs(), base)
+        os.chmod(base, 0o755)
+        subprocess.run(["chown", "-R", "nobody:", a.home], check=True)
+        machine = write(a.home / "machine", {"run/systemd/system/.keep": "", "var/lib/keelfs-share/web/ledger": "",
+                                             "systemctl": "#!/bin/sh\necho Failed to connect to bus >&2; exit 1\n"})
+        subprocess.run(["chmod", "-R", "755", machine], check=True)
+        source = s.source("one")
+        s.launch(source, "--skip-offline").ends(0)
+        done = a.once(wrap=["setpriv", "--reuid=nobody", "--regid=nogroup", "--clear-groups",
+                            "env", "KEELFS_ROOT=%s" % machine, "PATH=%s:%s" % (machine, os.environ["PATH"])])
+        expect_equal((done.returncode, tree(a.directory)), (0, tree(source)), done.stdout)
+
+
+@test(limit=60)
 def the_check_sees_the_owner_that_the_directory_keeps(base):
     rig.need_root("changing owners")
     with Deployment(base) as s:
