@@ -88,9 +88,10 @@ static void open_file(fuse_req_t req, const struct fs_vnode *v,
     struct opening *o = xmalloc(sizeof *o);
     *o = (struct opening){.fs = c->fs};
     fs_call_keep(c, o, free_opening);
-    if (v->attr.st_size > FS_VALUE_PART_MAX && !c->fs->plain) {
+    /* A remote mount's copy has only whole values, but may have this one, and
+     * then needs no cluster. */
+    if (v->attr.st_size > FS_VALUE_PART_MAX && !fs_is_remote(c->fs)) {
         c->range.spec.value_max = FS_VALUE_PART_MAX;
-        c->verbatim = true; /* a remote mount's copy has only whole values */
     }
     c->file = *file;
     fs_call_ask_or_fail(c, got_part);

@@ -96,6 +96,8 @@ def starts_from_the_cache_and_catches_up(site):
     site.reboot_offline()
     state = {"d/changed": b"1", "gone": b"1", "unread": b"value", "large": large + b"tail", LONG: b"v"}
     expect(tree(site.root) == state, "the cached tree")
+    present = "%s/.keelfs/at/%d" % (site.root, calls.revision(site.root))
+    expect(calls.read(present + "/large") == state["large"], "the large file at the cached revision")
     wait_stale(site.mount)
     expect(int(calls.attribute(site.root, "stale_since")) > 0, "the attribute")
     expect_equal(calls.errno_of(calls.put, site.root + "/new", b""), "EROFS")
