@@ -14,7 +14,11 @@
  * a slow link. So a chunk gets the size that would have arrived in CHUNK_NS at
  * the rate of the last one, but at most twice that one's size, because a shaped
  * link lets a short burst pass far faster than the rest. A member that needs
- * less than NEAR_NS for a chunk keeps that size, which saves its memory. */
+ * less than NEAR_NS for a chunk keeps that size, which saves its memory.
+ *
+ * A link can still slow down in the middle of a large chunk, which then misses
+ * a deadline that a small one would have met. So only a caller that asks for
+ * single parts, and can wait for them, gets larger ones. */
 #define CHUNK_NS (250 * NS_PER_MS)
 #define NEAR_NS  (10 * NS_PER_MS)
 /* A rate that is older than this is not used. */
@@ -75,8 +79,6 @@ static void write_first(struct client_request *r, struct buf *to)
     write_spec(to, spec);
     if (is_one_part(spec)) {
         wire_add_number(to, EXTENSION_OFFSET, spec->value_offset);
-    }
-    if (!spec->keys_only) {
         write_chunk_size(r->client, to);
     }
 }
@@ -96,7 +98,6 @@ static void write_next(struct client_request *r, struct buf *to)
                                        .serializable = true};
     message_write_range(to, &spec, false);
     wire_add_number(to, EXTENSION_OFFSET, received(&range->result));
-    write_chunk_size(r->client, to);
 }
 
 /* Extends the request's deadline after a chunk has arrived. The timer is not
@@ -133,7 +134,6 @@ static enum status read_next(struct client_request *r)
     memcpy((uint8_t *)(uintptr_t)item->value.data + item->value.size,
            part.items[0].value.data, part.items[0].value.size);
     item->value.size += part.items[0].value.size;
-    note_rate(r, part.items[0].value.size);
     r->goes_on = received(&range->result) < item->value_size;
     note_progress(r);
     return ST_OK;
@@ -150,8 +150,8 @@ static enum status read_first(struct client_request *r)
     if (st != ST_OK || result->items_count == 0) {
         return st;
     }
-    note_rate(r, result->items[0].value.size);
     if (is_one_part(&range->spec)) {
+        note_rate(r, result->items[0].value.size);
         return ST_OK;
     }
     if (result->items[0].value_size > VALUE_SIZE_MAX ||

@@ -235,49 +235,56 @@ def a_changed_file_that_is_denied_stays_unread(base):
             expect_equal(calls.read(r + "/file"), b"secret")
 
 
+def logged_value(root, revision):
+    """Returns the value of the first change of `file` from this revision on. It must not be text."""
+    with open("%s/.keelfs/log@%d/file" % (root, revision), "rb", 1 << 20) as log:
+        return base64.b64decode(json.loads(log.readline())["value_base64"])
+
+
 @test(limit=180)
-def a_distant_mount_reads_a_large_value_in_larger_parts(base):
-    def is_cheap(read):
+def a_distant_change_log_reads_a_large_value_in_larger_parts(base):
+    def is_cheap():
         value, first = os.urandom(4 << 20), calls.revision(w) + 1
         calls.put(w + "/file", value)
-        calls.put(w + "/later", b"")
         words = ("grpc_server_started_total", '"Range"')
         before = total(members, *words)
-        expect(read(first) == value, "the value differs")
+        expect(logged_value(r, first) == value, "the value differs")
         return total(members, *words) - before < len(value) / (256 << 10)
-
-    def from_log(first):
-        with open("%s/.keelfs/log@%d/file" % (r, first), "rb", 1 << 20) as log:
-            return base64.b64decode(json.loads(log.readline())["value_base64"])
 
     with cluster.running(cluster.members_of(base, 1)) as members, \
             mounted(base, members[0], "w") as w, mounted(base, members[0], "r", "", 10) as r:
         calls.put(w + "/file", b"")
-        for read in (lambda _: calls.read(r + "/file"), from_log,
-                     lambda _: calls.read("%s/.keelfs/at/%d/file" % (r, calls.revision(w) - 1))):
-            tap.wait_until(lambda: is_cheap(read), 60, "fewer requests than parts of 256 KiB")
+        tap.wait_until(is_cheap, 60, "fewer requests than parts of 256 KiB")
 
 
-@test(limit=180, soak="depends on the speed of a link")
-def a_burst_of_a_shaped_link_does_not_make_the_next_part_time_out(base):
+@contextlib.contextmanager
+def shaped_mount(base, value, rate, burst):
+    """Yields a mount whose `file` has this value, and the revision that wrote it. A token bucket lets `burst` bytes
+    pass at once, and then `rate` bytes a second."""
     class ShapedRelay(Relay):
-        """A token bucket lets 320 KiB pass at once, and then 1.2 Mbit/s."""
         @staticmethod
         def deliver(chunks, target):
-            rate, burst, paid_until = 150_000, 320 << 10, 0
+            paid_until = 0
             with contextlib.suppress(OSError):
                 for due, data in iter(chunks.get, (0, b"")):
                     paid_until = max(paid_until, due - burst / rate) + len(data) / rate
                     time.sleep(max(max(due, paid_until) - time.monotonic(), 0))
                     target.sendall(data)
 
-    value = os.urandom(2 << 20)
     with cluster.running(cluster.members_of(base, 1)) as members, mounted(base, members[0], "w") as w, \
             contextlib.closing(ShapedRelay(int(members[0].url.rsplit(":", 1)[1]), 0.02)) as relay, \
             contextlib.closing(remote.Remote(base, relay.endpoint, "r", "timeout=5s")) as far:
+        calls.put(w + "/file", b"")
         calls.put(w + "/file", value)
         far.start()
-        expect(calls.read(base + "/r/file") == value, "the value differs")
+        yield far.root, calls.revision(w)
+
+
+@test(limit=180, soak="depends on the speed of a link")
+def a_burst_of_a_shaped_link_does_not_make_the_next_part_time_out(base):
+    value = os.urandom(4 << 20)
+    with shaped_mount(base, value, rate=250_000, burst=2 << 20) as (root, _):
+        expect(calls.read(root + "/file") == value, "the value differs")
 
 
 @test(limit=180)
