@@ -13,6 +13,9 @@
 #include "lib/base/text.h"
 
 #define RETRY_NS 20000000LL
+/* A retry sends the whole part again, so a link that cannot deliver one within
+ * the mount's timeout would never get past it. */
+#define PART_TIMEOUT_MS 120000
 /* A step takes this many bytes of a value, and may write six times as many. */
 #define STEP_MAX          ((size_t)32 << 10)
 #define IDLE_CAPACITY_MAX ((size_t)4 << 10) /* of an empty input */
@@ -121,6 +124,7 @@ static void send_read(struct fs_log_lines *l, int64_t revision)
                                .value_max = FS_VALUE_PART_MAX};
     /* A remote mount's copy of the keys has only whole values. */
     l->request.kv = l->fs->options.original;
+    l->request.call.timeout_ms = PART_TIMEOUT_MS;
     fs_request_send(&l->request);
 }
 

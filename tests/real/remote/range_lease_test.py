@@ -287,6 +287,14 @@ def a_burst_of_a_shaped_link_does_not_make_the_next_part_time_out(base):
         expect(calls.read(root + "/file") == value, "the value differs")
 
 
+@test(limit=60, soak="depends on the speed of a link")
+def a_change_log_gets_past_a_large_value_on_a_thin_link(base):
+    """One part of 256 KiB takes longer than the mount's timeout."""
+    value = os.urandom(1 << 20)
+    with shaped_mount(base, value, rate=40_000, burst=16_000) as (root, revision):
+        expect(logged_value(root, revision) == value, "the value differs")
+
+
 @test(limit=180)
 def a_directory_without_a_lookup_is_closed_at_once(base):
     """Such are the root and a working directory. The reader learns of the chmod while it opens the directory."""
