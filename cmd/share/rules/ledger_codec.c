@@ -1,6 +1,8 @@
 #include "cmd/share/rules/ledger_codec.h"
 
+#include "cmd/share/rules/ignore.h"
 #include "lib/base/must.h"
+#include "lib/base/safe_path.h"
 
 #define FORMAT 1
 /* The key of one record begins with this, and goes on with further fields. A
@@ -248,7 +250,9 @@ static void read_fields(struct reader *r, struct ledger *l)
     l->known_bad = read_u64(r);
 }
 
-/* Returns the record of a stored key, or `dropped` if it has no root. */
+/* Returns the record of a stored key, or `dropped` if it has no root. That goes
+ * also for a scratch name that an earlier release has shared, which would
+ * otherwise count as removed, and reload the service. */
 static struct share_path *find_path(struct ledger *l, struct bytes stored,
                                     const char letters[SHARE_ROOTS_MAX],
                                     struct share_path *dropped)
@@ -258,7 +262,9 @@ static struct share_path *find_path(struct ledger *l, struct bytes stored,
     const size_t root = key_root(buf_text(&text));
     text.data[0] = root < SHARE_ROOTS_MAX ? (uint8_t)letters[root] : 0;
     const char *key = buf_text(&text);
-    return key_is_valid(l, key) ? ledger_get(l, key) : dropped;
+    const bool is_shared =
+        key_is_valid(l, key) && !ignore_is_scratch(safe_path_last(key));
+    return is_shared ? ledger_get(l, key) : dropped;
 }
 
 static void read_extension(struct bytes fields,

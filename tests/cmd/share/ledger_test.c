@@ -172,6 +172,22 @@ TEST(ledger, a_root_with_another_local_path_does_not_join_again)
     }
 }
 
+/* 0.12.0 has shared such files. */
+TEST(ledger, the_record_of_a_scratch_name_is_dropped)
+{
+    scoped_arena arena = {0};
+    scoped_buf data = {0};
+    struct ledger old = {.roots = {app}, .roots_count = 1}, l = {0};
+    ledger_get(&old, "A/conf")->base = entry_of(ENTRY_FILE, 0644, "");
+    ledger_get(&old, "A/conf.pacnew")->base = entry_of(ENTRY_FILE, 0644, "");
+    ledger_encode(&old, &data);
+    EXPECT(ledger_decode(buf_bytes(&data), &arena, &l));
+    EXPECT_INT(l.paths.count, 1);
+    EXPECT_TEXT(l.first->key, "A/conf");
+    ledger_fini(&l);
+    ledger_fini(&old);
+}
+
 static void expect_refusal(struct bytes data)
 {
     scoped_arena arena = {0};
