@@ -156,9 +156,14 @@ static void store_record(struct share_world *w,
         return;
     }
     summary_put_files(&files, w, &r->source, &r->suspects, READERS_OF_SHARE);
+    const bool had_record = attrs->own.size > 0;
     const int error = trial_attrs_store_record(attrs, record, r->settings.name,
                                                buf_text(&files));
-    /* Only once, because machines may disagree. Nothing depends on it. */
+    /* Only once, because machines may disagree. But a removed source returns
+     * without any trial attribute, as after `keelfs undo`. */
+    if (!had_record && attrs->own.size > 0) {
+        r->has_described = false;
+    }
     if (error == 0 && record != NULL && !r->has_described) {
         summary_put_paths(&paths, r->settings.name, &r->source);
         r->has_described =

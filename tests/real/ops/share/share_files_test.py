@@ -882,6 +882,18 @@ def a_publication_is_one_change_that_can_be_undone(base):
 
 
 @test(limit=90)
+def the_list_of_paths_returns_after_an_undone_removal_of_the_source(base):
+    fill(base + "/etc", {"default": b"0\n"})
+    with sharing(base, OLD, DIRECTORY2=base + "/etc/default", SOURCE2=base + "/a/default") as share:
+        subprocess.check_call(["rm", "-r", share.source])
+        share.settle("share_lost_track")
+        share.run(rig.keelfs(), "--endpoints", share.node.endpoint, "undo", "/app/",
+                  str(changes(share.node.endpoint, "/app/")[0]["number"]), "--all-parts", "--yes")
+        share.settle()
+        expect_equal(os.getxattr(share.source, "user.keelfs-trial.paths"), b"web /app/ /default")
+
+
+@test(limit=90)
 def an_edit_does_not_continue_the_one_before_it(base):
     with sharing(base, OLD) as share:
         since = int(read(base + "/a/.keelfs/revision"))
