@@ -244,11 +244,13 @@ int atomic_edit_commit(const struct source *s, const struct part *part)
 {
     struct edit e = {.source = s, .steps = &part->steps};
     scoped_buf response = {0};
+    const size_t size_max =
+        s->needs_small_parts ? SCRIPT_SIZE_SMALL : SCRIPT_SIZE_MAX;
     uint64_t size = 0;
     for (size_t i = 0; i < part->steps.count; i++) {
         size += part->steps.all[i].to.size;
     }
-    int error = size <= SCRIPT_SIZE_MAX ? read_revisions(&e, &response) : E2BIG;
+    int error = size <= size_max ? read_revisions(&e, &response) : E2BIG;
     script_change_mark(&e.script, s, part->old_mark, part->new_mark);
     for (size_t i = 0; i < part->steps.count && error == 0; i++) {
         error = add_step(&e, i);
@@ -256,6 +258,7 @@ int atomic_edit_commit(const struct source *s, const struct part *part)
     if (part->steps.count > 0) {
         script_allow_many(&e.script, s);
     }
+    error = error == 0 && script_size(&e.script) > size_max ? E2BIG : error;
     error = error == 0 ? script_run(&e.script, s->mount, NULL) : error;
     script_fini(&e.script);
     return error;

@@ -16,7 +16,7 @@
 struct report {
     enum part_result result;
     struct fault why;
-    bool has_lost_blob;
+    bool has_lost_blob, has_timed_out;
     struct step steps[];
 };
 
@@ -39,10 +39,10 @@ static struct author find_author(const struct side *s,
     return found;
 }
 
-static enum part_result commit(const struct source *s, const struct part *part,
-                               struct fault *reterr)
+static enum part_result result_of(const struct source *s,
+                                  const struct part *part, int error,
+                                  struct fault *reterr)
 {
-    const int error = atomic_edit_commit(s, part);
     if (error == 0 || error == EAGAIN) {
         return error == 0 ? PART_PUBLISHED : PART_OUTDATED;
     }
@@ -56,8 +56,9 @@ static enum part_result change_mark(const struct source *s, const char *from,
                                     const char *to, struct fault *reterr)
 {
     const struct part part = {.old_mark = from, .new_mark = to};
-    return from[0] != '\0' || to[0] != '\0' ? commit(s, &part, reterr)
-                                            : PART_PUBLISHED;
+    return from[0] != '\0' || to[0] != '\0'
+               ? result_of(s, &part, atomic_edit_commit(s, &part), reterr)
+               : PART_PUBLISHED;
 }
 
 /* A file that no transaction can hold is uploaded to the stage, and renamed.
@@ -106,7 +107,9 @@ static bool write_in_child(const void *arg)
     struct report *r = p->report;
     author_assume(&p->author);
     (void)umask(0);
-    enum part_result result = commit(p->source, &p->part, &r->why);
+    const int error = atomic_edit_commit(p->source, &p->part);
+    enum part_result result = result_of(p->source, &p->part, error, &r->why);
+    r->has_timed_out = error == ETIMEDOUT;
     if (result == PART_TOO_LARGE && p->part.steps.count == 1) {
         result = rename_into_place(p->source, &p->part, &r->why);
     }
@@ -115,8 +118,7 @@ static bool write_in_child(const void *arg)
     _exit(0);
 }
 
-enum part_result publisher_run(const struct source *source,
-                               const struct part *part,
+enum part_result publisher_run(struct source *source, const struct part *part,
                                void (*pause)(void *arg), void *arg,
                                struct fault *reterr)
 {
@@ -147,6 +149,10 @@ enum part_result publisher_run(const struct source *source,
         steps->all[i].result = r->steps[i].result;
     }
     source->side.blobs->has_lost_one |= r->has_lost_blob;
+    const bool ends_edit =
+        result == PART_PUBLISHED && part->new_mark[0] == '\0';
+    source->needs_small_parts =
+        r->has_timed_out || (source->needs_small_parts && !ends_edit);
     *reterr = r->why;
     (void)munmap(r, size);
     return result;

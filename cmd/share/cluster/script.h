@@ -9,6 +9,8 @@
 
 /* Of the text. A default cluster accepts requests of 1.5 MiB. */
 #define SCRIPT_SIZE_MAX ((size_t)1400 << 10)
+/* A link of 128 kbit/s carries this much within a mount's default timeout. */
+#define SCRIPT_SIZE_SMALL ((size_t)64 << 10)
 
 /* A zeroed struct is empty. */
 struct script {

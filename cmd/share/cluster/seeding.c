@@ -12,12 +12,15 @@
 #include "cmd/share/files/stage.h"
 #include "cmd/share/rules/obstacles.h"
 #include "lib/base/array.h"
+#include "lib/base/clock.h"
 #include "lib/base/dir.h"
 #include "lib/base/file.h"
 #include "lib/base/safe_path.h"
 #include "lib/base/text.h"
+#include "lib/base/time_units.h"
 
-#define SMALL_BATCH 32 /* of paths, after one that was copied alone */
+#define SMALL_BATCH 32        /* of paths, after one that was copied alone */
+#define QUICK_NS    SECOND_NS /* a batch of twice the size will not time out */
 
 static bool is_mount_point(const struct source *s, size_t root)
 {
@@ -94,9 +97,12 @@ static int copy_path(const struct side *s, const struct share_path *p,
     return side_create(s, at, &p->local, &access, &step, NULL);
 }
 
-/* Copies as many of the paths as the text holds, and sets *count to that. */
+/* Copies as many of the paths as the text holds, and sets *count to that. A
+ * large batch would time out on a slow link. So the text has about *size_max
+ * bytes at most, and that grows only after a quick batch. */
 static int copy_batch(const struct source *s, const char *top,
-                      struct share_path *const *paths, size_t *count)
+                      struct share_path *const *paths, size_t *count,
+                      size_t *size_max)
 {
     scoped_script t = {0};
     size_t added = 0;
@@ -106,8 +112,12 @@ static int copy_batch(const struct source *s, const char *top,
         const struct store_key key = {top, p->key,
                                       p->local.kind == ENTRY_DIRECTORY};
         /* A byte can take four characters, and a key is there twice. */
-        if (script_size(&t) + 4 * (p->local.size + 2 * PATH_MAX) >
-            SCRIPT_SIZE_MAX) {
+        const bool fits =
+            script_size(&t) + 4 * (p->local.size + 2 * PATH_MAX) <=
+            SCRIPT_SIZE_MAX;
+        const bool may_time_out =
+            added > 0 && script_size(&t) + p->local.size > *size_max;
+        if (!fits || may_time_out) {
             break;
         }
         script_compare(&t, key, '=', 0);
@@ -116,7 +126,13 @@ static int copy_batch(const struct source *s, const char *top,
     }
     *count = added;
     error = error == 0 && added == 0 ? E2BIG : error;
+    const int64_t began_ns = clock_ns(CLOCK_MONOTONIC);
     error = error == 0 ? script_run(&t, s->mount, NULL) : error;
+    const bool was_quick =
+        error == 0 && clock_ns(CLOCK_MONOTONIC) - began_ns < QUICK_NS;
+    if (was_quick && 2 * script_size(&t) > *size_max) {
+        *size_max = 2 * script_size(&t);
+    }
     return error == EAGAIN ? EEXIST : error;
 }
 
@@ -130,11 +146,12 @@ static int copy_paths(const struct source *s, int top,
     if (size > 0 && key[size - 1] == '/') {
         key[size - 1] = '\0';
     }
-    for (size_t done = 0, count = all; done < all && error == 0;) {
-        count = count < all - done ? count : all - done;
-        error = copy_batch(s, key, paths + done, &count);
+    size_t count_max = all, size_max = SCRIPT_SIZE_SMALL;
+    for (size_t done = 0; done < all && error == 0;) {
+        size_t count = count_max < all - done ? count_max : all - done;
+        error = copy_batch(s, key, paths + done, &count, &size_max);
         if (error == E2BIG && count > 1) {
-            count /= 2;
+            count_max = count / 2;
             error = 0;
             continue;
         }
@@ -144,7 +161,8 @@ static int copy_paths(const struct source *s, int top,
                               (struct place){top, key_rest(paths[done]->key)});
         }
         done += count;
-        count = count > 1 ? 2 * count : SMALL_BATCH;
+        const size_t next = count > 1 ? 2 * count : SMALL_BATCH;
+        count_max = next > count_max ? next : count_max;
         progress_moved(NULL, done, all);
     }
     return error;

@@ -29,6 +29,9 @@ struct source {
     bool has_read_attrs;
     int64_t attrs_revision; /* at that time */
     uint64_t changes; /* counts those of the paths and the trial attributes */
+    /* A transaction of the pending edit has timed out. The link may be too slow
+     * for a large one, so the rest of that edit is sent in small parts. */
+    bool needs_small_parts;
     /* If set, is called after each path. */
     void (*on_path)(void *arg);
     void *arg;

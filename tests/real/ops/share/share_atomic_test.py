@@ -7,10 +7,12 @@ import contextlib
 import os
 import shutil
 import stat
+import time
 
 from harness import rig, tap
 from harness.calls import put, read
 from harness.member import standalone
+from harness.relay import Relay
 from harness.remote import Remote
 from harness.shares import Share
 from harness.tap import expect, expect_equal, test
@@ -184,6 +186,48 @@ def a_first_copy_and_a_join_take_few_revisions_and_requests(base):
             os.unlink(second.place + "/gate")
             second.settle()
         expect(tree(base + "/two") == tree(base + "/one"), "the machines differ")
+
+
+class SlowRelay(Relay):
+    """It carries 1 Mbit/s in each direction."""
+
+    @staticmethod
+    def deliver(chunks, target):
+        with contextlib.suppress(OSError):
+            for _, data in iter(chunks.get, (0, b"")):
+                for at in range(0, len(data), 4096):
+                    time.sleep(len(data[at:at + 4096]) / 125e3)
+                    target.sendall(data[at:at + 4096])
+
+
+@test(limit=300, soak="waits for a slow link")
+def a_first_copy_and_an_edit_pass_a_link_that_is_too_slow_for_one_transaction(base):
+    def files(letter):
+        return {"f%d" % i: letter * 20000 for i in range(50)}  # they take 8 s, and a call times out after 5 s
+    top, source = base + "/etc/app", base + "/own/app"
+    fill(top, files(b"a"))
+    with (standalone(base, mounts=["own"]) as server, contextlib.closing(SlowRelay(server.port, 0)) as relay,
+          Remote(base, relay.endpoint) as far, Share(base, far.root, far.root + "/app", top) as share):
+        tap.wait_until(lambda: contents(source) == files(b"a"), 60, "the first copy")
+        share.settle()
+        share.kill()
+        fill(top, files(b"b"))
+        share.spawn()
+        tap.wait_until(lambda: "published" in share.output() and contents(source) == files(b"b"), 120, "the edit")
+        share.settle()
+
+
+@test(limit=300, soak="waits for a slow link")
+def so_does_a_join(base):
+    top, files = base + "/etc/app", {"f%d" % i: b"%19999d\n" % i for i in range(100)}  # they take 16 s
+    fill(base + "/first", files)
+    os.makedirs(top)
+    with standalone(base, mounts=["own"]) as server, contextlib.closing(SlowRelay(server.port, 0)) as relay:
+        with Share(base, server.root, server.root + "/app", base + "/first") as first:
+            first.settle()
+        with Remote(base, relay.endpoint) as far, Share(base, far.root, far.root + "/app", top) as share:
+            tap.wait_until(lambda: contents(top) == files, 120, "the join")
+            expect("timed out" not in share.output(), "a round has failed, and so would `keelfs share`")
 
 
 @test(limit=120, needs=["etcd"])
