@@ -15,13 +15,15 @@ import sys
 from harness import cluster, rig, tap
 from harness.joined import machines
 from harness.lock_holders import CabledMounts, Holder, ctl, is_free, take
-from harness.locks import Job, freezer_parent, ip_link, own_interface
+from harness.locks import Job, freezer_parent, ip_link, own_interface, wait_for_waiter
 from harness.member import Member, standalone
+from harness.relay import Relay
 from harness.remote import Remote, run
 from harness.service import Service
 from harness.tap import expect, expect_equal, test
 
 NEEDS = ("flock",)
+WAITS = "import fcntl, sys; f = open(sys.argv[1]); fcntl.flock(f, fcntl.LOCK_EX); print(flush=True); input()"
 
 
 def cut_off_holders(stack, base):
@@ -115,6 +117,34 @@ def a_holder_that_is_traced_or_stopped_by_others_continues_unless_they_keep_it_s
         expect_equal(stopped.state(), "paused")
         os.kill(stopped.pid(), signal.SIGCONT)
         stopped.finishes()
+
+
+@test(limit=180, needs=NEEDS, soak="cuts a link at an exact moment")
+def a_holder_that_gets_its_lock_during_a_pause_is_paused_too(base):
+    """The link is back for long enough to grant a waiter its lock, but not to take the expired lock again."""
+    with contextlib.ExitStack() as stack:
+        site = CabledMounts(stack, base)
+        relay = stack.enter_context(contextlib.closing(Relay(site.cable.listener.getsockname()[1], 0)))
+        far = site.start(Remote(site.base, relay.endpoint, "far", "timeout=60s"))
+        first, predecessor = Holder(site.base, far.root + "/app/first"), Holder(site.base, site.near + "/second")
+        words = [sys.executable, "-c", WAITS, far.root + "/app/second"]
+        second = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        stack.callback(second.kill)
+        wait_for_waiter(far.root, second.pid)
+        site.cable.cut()
+        predecessor.finishes()
+        site.await_expiry()
+        first.becomes("paused")
+        relay.round_trip_s = 0.4
+        site.cable.mend()
+        second.stdout.readline()
+        site.cable.cut()
+        take(site.near + "/second")
+        expect("paused process %d" % second.pid in far.output(), "the waiter runs beside its successor")
+        relay.round_trip_s = 0
+        site.cable.mend()
+        expect_equal(second.wait(), -signal.SIGKILL)
+        first.finishes()
 
 
 @test(limit=120, needs=(*NEEDS, "ip"))
