@@ -91,6 +91,9 @@ def every_kind_of_job_is_paused_unnoticed_and_continues_with_or_without_a_freeze
             threaded.append((job, subprocess.Popen(words)))
             job.works()
         impatient = site.hold(far, "impatient", outer=freezing)
+        suspended = site.hold(far, "stopped-by-its-user", outer=signaling)
+        os.kill(suspended.pid(), signal.SIGSTOP)  # as by Ctrl-Z
+        suspended.becomes("paused")
         site.cable.cut()
         site.await_expiry()
         jobs = holders + [job for job, _ in threaded]
@@ -99,11 +102,15 @@ def every_kind_of_job_is_paused_unnoticed_and_continues_with_or_without_a_freeze
             expect_equal(is_frozen(job.pid()), "frozen" in job.path, "whether %s is frozen" % job.path)
         for process in [holder.process for holder in holders] + [threaded[0][1]]:
             expect(not has_seen_a_stop(process), "a shell would have gone on after %s" % process.args)
+        ctl(site.server, "lease", "grant", "2")  # by its end, the mount has stopped searching for holders
+        site.await_expiry()
+        os.kill(suspended.pid(), signal.SIGCONT)
+        suspended.becomes("paused")
         impatient.process.terminate()  # as `timeout` does
         expect_equal(impatient.process.wait(), -signal.SIGTERM)
         impatient.end()
         site.cable.mend()
-        for holder in holders:
+        for holder in (*holders, suspended):
             holder.finishes()
         for job, process in threaded:
             job.works()
