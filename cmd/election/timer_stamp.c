@@ -21,7 +21,8 @@ static int64_t read_stamp(const char *path)
 }
 
 /* Gives the local stamp file the time of the cluster's copy, and restarts the
- * timer, because systemd reads that file only when the timer starts. */
+ * timer, because systemd reads that file only when the timer starts. A timer
+ * that requires its service must not start it meanwhile. */
 static void restart_timer(const struct timer_stamp *s, const char *path)
 {
     const struct timespec at = {.tv_sec = s->stored_ns / SECOND_NS,
@@ -29,7 +30,8 @@ static void restart_timer(const struct timer_stamp *s, const char *path)
     if (utimensat(AT_FDCWD, path, (struct timespec[]){at, at}, 0) != 0) {
         ctl_warn("%s will not make up a missed run: cannot change '%s': %s",
                  s->timer, path, strerror(errno));
-    } else if (!systemctl("try-restart", NULL, s->timer)) {
+    } else if (!systemctl("try-restart", "--job-mode=ignore-dependencies",
+                          s->timer)) {
         ctl_warn("%s could not be restarted to make up a missed run", s->timer);
     }
 }

@@ -159,6 +159,7 @@ static const struct property {
     {"DefaultDependencies", FIELD(starts_early), AS_FLAG, {"no"}},
     {"RandomizedDelayUSec", FIELD(has_random_delay), AS_FLAG, {"!(0)"}},
     {"Persistent", FIELD(is_persistent), AS_FLAG, {"yes"}},
+    {"TimersMonotonic", FIELD(has_interval), AS_FLAG, {"{ On@(Active|Unit)*"}},
     {"CanReload", FIELD(cannot_reload), AS_FLAG, {"no"}},
     {"CanStop", FIELD(can_stop), AS_FLAG, {"yes"}},
     {"RefuseManualStop", FIELD(refuses_manual_stop), AS_FLAG, {"yes"}},

@@ -87,6 +87,7 @@ struct unit {
     bool has_reload_command; /* that does something */
     bool has_stop_command;
     bool is_persistent; /* a timer that makes up missed runs */
+    bool has_interval;  /* a timer counts from its own start, or from a run */
     bool starts_early;  /* it has no default dependencies */
     int64_t restarts, main_pid, control_pid, main_code, main_status;
     /* By units_clock_us(); 0 means never. */

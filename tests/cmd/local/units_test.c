@@ -58,6 +58,19 @@ TEST(units, a_refresh_is_a_kind_of_reload)
     EXPECT(found.count == 1 && found.all[0].active == SYSTEMD_RELOADING);
 }
 
+TEST(units, a_delay_after_the_boot_is_no_interval)
+{
+    scoped_arena arena = {0};
+    const struct units found = units_parse(
+        &arena,
+        bytes_of("TimersMonotonic={ OnBootUSec=1s ; next_elapse=0 }\n\n"
+                 "TimersMonotonic={ OnUnitActiveUSec=5s ; next_elapse=0 }\n"
+                 "TimersMonotonic={ OnBootUSec=1s ; next_elapse=0 }\n\n"
+                 "TimersMonotonic={ OnActiveUSec=5s ; next_elapse=0 }\n"));
+    EXPECT(found.count == 3 && !found.all[0].has_interval);
+    EXPECT(found.all[1].has_interval && found.all[2].has_interval);
+}
+
 TEST(units, a_dependency_keeps_its_backslashes)
 {
     scoped_buf text = {0};

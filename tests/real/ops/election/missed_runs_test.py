@@ -40,5 +40,26 @@ def the_next_leader_makes_up_a_missed_run_once(s, n1, n2):
     s.holds("the next leader does not repeat it", lambda: runs() == [1, 1])
 
 
+@scene.scenario(machines=2)
+def a_takeover_neither_stalls_a_timer_nor_starts_a_job_that_is_not_due(s, n1, n2):
+    """Many timers have Persistent=yes beside an interval, or require their service."""
+    timers = {"often": "[Timer]\nOnBootSec=1s\nOnUnitActiveSec=5s\nAccuracySec=1ms\nPersistent=yes\n",
+              "yearly": "[Unit]\nRequires=yearly.service\n[Timer]\nOnCalendar=yearly\nPersistent=yes\n"}
+
+    def runs(m, name):
+        return int(m.must("cat /run/%s.runs 2>/dev/null | wc -l" % name))
+
+    for m in n1, n2:
+        for name, timer in timers.items():
+            m.put("/etc/systemd/system/%s.service" % name, JOB.replace("/run/runs", "/run/%s.runs" % name))
+            m.put("/etc/systemd/system/%s.timer" % name, timer)
+            m.must("keelfs enable election {0} && systemctl start {0}.timer".format(name))
+    s.until("the runs on the first leader", lambda: runs(n1, "often") >= 2)
+    n1.must("systemctl stop keelfs-leader@often keelfs-leader@yearly")
+    s.eventually(n2, "test -e /run/keelfs-leader/often/held -a -e /run/keelfs-leader/yearly/held")
+    s.holds("the yearly job is not due", lambda: runs(n2, "yearly") == 0)
+    s.until("the runs on the next leader", lambda: runs(n2, "often") >= 2)
+
+
 if __name__ == "__main__":
     scene.main(__doc__)
