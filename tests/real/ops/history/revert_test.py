@@ -2,6 +2,7 @@
 # test: "real revert" tier=ci seconds=540
 """`keelfs log`, `diff` and `revert` with paths, large files and large directories."""
 
+import json
 import os
 import random
 import shutil
@@ -365,6 +366,26 @@ def a_revert_turns_no_live_file_into_a_directory_or_the_reverse(base):
             expect_equal(shell(LIST, roots[0]), live, prefix)
         run(server, "revert", "--prefix", "/d/", "--to", good, "--yes")  # this deletes what is in the way
         expect_equal(shell(LIST, roots[0]), old, "the whole directory")
+
+
+@test(limit=60)
+def a_key_that_also_has_keys_below_it_stops_no_revert(base):
+    """Clients of etcd make such keys. The name is a directory before and after the revert."""
+    has_value, has_none = ["put /d/web v", "put /d/web/a 1"], ["put /d/web/a 1", "put /d/web/b 2"]
+    gains_value = ["del /d/web/a", "put /d/web v"]
+    with standalone(base=base) as server:
+        for old, changes, selection, wanted in (
+                (has_value, ["del /d/web", "put /d/web/b 2"], "--prefix /d/", "/d/web /d/web/a"),
+                (has_none, gains_value, "--prefix /d/", "/d/web/a /d/web/b"),
+                (has_none, gains_value, "/d/web/a", "/d/web /d/web/a /d/web/b")):
+            for words in "del --prefix /d/", *old:
+                run(server, *words.split())
+            good = json.loads(run(server, "get", "/d/", "-w", "json").stdout)["header"]["revision"]
+            for words in changes:
+                run(server, *words.split())
+            done = run(server, "revert", "--to", good, *selection.split())
+            expect("--yes" not in done.stderr, done.stderr)
+            expect_equal(run(server, "get", "--prefix", "/d/", "--keys-only").stdout.split(), wanted.split(), selection)
 
 
 if __name__ == "__main__":
