@@ -2,9 +2,11 @@
 # test: "real ui_link" tier=ci seconds=300
 """The one-time link of `keelfs ui`, in Chromium and for other local users."""
 
+import base64
 import contextlib
 import datetime
 import glob
+import json
 import os
 import pwd
 import re
@@ -231,6 +233,25 @@ def a_link_expires_and_has_the_rights_of_its_user(base):
         server.start()  # the member forgets its tokens
         tap.wait_until(lambda: ui.post("/v3/kv/range", token, KEY)[0] == 200, 20, "a read with a new login")
         ui.close()
+
+
+@test(limit=60)
+def a_link_logs_in_again_before_it_lists_changes(base):
+    """A change of the roles makes a JWT too old for reading, but not for the member's status."""
+    with open(base + "/secret", "w") as file:
+        file.write("0123456789abcdef" * 2)
+    tokens = "--auth-token=jwt,sign-method=HS256,priv-key=%s/secret" % base
+    with standalone(base=base, arguments=["--bcrypt-cost=4", tokens]) as server:
+        where = ["--endpoints", server.endpoint]
+        for words in ("put /conf 1", "user add root:r", "user grant-role root root", "auth enable"):
+            remote.run(*where, *words.split(), check=True)
+        where.append("--user=root:r")
+        with contextlib.closing(Command(*where)) as ui:
+            token = ui.sign_in()
+            remote.run(*where, "role", "add", "app", check=True)
+            last = json.loads(ui.post("/v3/page/history", token, KEY)[1].splitlines()[-1])["result"]
+        expect_equal(base64.b64decode(last.get("messages", "")), b"")
+        expect_equal([change["number"] for change in json.loads(base64.b64decode(last["json"]))["changes"]], [2])
 
 
 if __name__ == "__main__":
