@@ -153,6 +153,9 @@ def older_changes_are_read_on_request(b: Browser, s: PageHost) -> None:
         b.open(own.url + "/ui/#/changes")
         b.click("Search older revisions")
         b.sees("created /oldest", "since revision 1.")
+        b.js("location.hash = '#/changes//old'")  # a filter finds it at once, however busy its folder is
+        tap.wait_until(lambda: b.js("return document.querySelector('.filter input').value") == "/old", 8, "the filter")
+        b.sees("created /oldest")
 
 
 @test(limit=180, soak=SLOW_BROWSER)
