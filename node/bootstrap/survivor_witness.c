@@ -17,9 +17,11 @@ void survivor_find_witness(const struct raft_entry *entries, size_t count,
         struct membership_stamp stamp;
         struct membership_change parts[RAFT_CHANGES_MAX];
         size_t parts_count = 0;
+        /* The log keeps applied entries too, whose witness may be gone. */
+        const bool is_unapplied = e->index > m->changed_index;
         /* Applying an entry that cannot be decoded reports it. */
         const bool changes_members =
-            e->type != RAFT_ENTRY_NORMAL &&
+            is_unapplied && e->type != RAFT_ENTRY_NORMAL &&
             raft_conf_change_decode(e->type, payload_bytes(e->payload),
                                     &change) == ST_OK &&
             membership_decode(change.context, &stamp, parts, &parts_count) ==

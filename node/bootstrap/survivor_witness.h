@@ -6,8 +6,8 @@
 
 #include "node/bootstrap/survivor.h"
 
-/* Sets m->witness if one of these unapplied entries names a witness. The other
- * member may have applied that entry, and used the witness since. */
+/* Sets m->witness if an entry that `m` lacks names a witness. The other member
+ * may have applied that entry, and used the witness since. */
 void survivor_find_witness(const struct raft_entry *entries, size_t count,
                            struct membership *m);
 

@@ -204,6 +204,19 @@ def recover_warns_if_it_cannot_retire_the_witness(_):
     put(pair.n2, "/recovered")
 
 
+@test(limit=120)
+def a_removed_witness_has_no_say_in_a_recovery(_):
+    """The WAL still has the entry that added it."""
+    pair = Pair()
+    n1, n2 = pair.members
+    tap.wait_until(lambda: n1.attempt("witness", "remove").returncode == 0, 60, "the removal", pause=0.5)
+    put(n1, "/both")
+    n2.stop()
+    said = recover(n1)
+    expect("the witness" not in said, "the recovery speaks of a witness:\n" + said)
+    expect_equal(value(n1, "/both"), "1")
+
+
 def damage_wal(m, text):
     for path in glob.glob(data_of(m) + "/wal/*.wal"):
         with open(path, "r+b") as f:
