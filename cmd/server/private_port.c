@@ -1,6 +1,7 @@
 #include "cmd/server/private_port.h"
 
 #include "lib/base/file.h"
+#include "lib/base/path.h"
 #include "node/data_names.h"
 
 static bool uses_default_port(const struct server_options *o)
@@ -10,8 +11,11 @@ static bool uses_default_port(const struct server_options *o)
 
 bool private_port_is_due(const struct server_options *o)
 {
+    /* With --wal-dir, a new server has an empty "wal" already. */
+    char wal[PATH_MAX];
     const bool has_data =
-        file_exists(o->data_dir, "wal") || file_exists(o->data_dir, "member");
+        data_dir_has_file(path_join(o->data_dir, "wal", wal), "*.wal") ||
+        file_exists(o->data_dir, "store") || file_exists(o->data_dir, "member");
     return !has_data && uses_default_port(o);
 }
 

@@ -78,5 +78,23 @@ def other_users_need_a_flag_or_authentication(base):
         member.stop()
 
 
+@test(needs=("curl",))
+def a_separate_wal_changes_nothing(base):
+    rig.need_root("acting as another user")
+    if is_answered(0):
+        raise tap.Skip("another server has the default port")
+    member = Member(base, mounts=("a",))
+    member.arguments += ["--wal-dir", base + "/separate-wal"]
+    try:
+        member.start()
+        expect_equal((is_answered(0), is_answered(65534)), (True, False), "a new server")
+        member.stop()
+        os.unlink(member.data + "/private-port")
+        member.start()
+        expect(is_answered(65534), "refused with the data of an earlier release")
+    finally:
+        member.stop()
+
+
 if __name__ == "__main__":
     tap.main(__doc__, lambda options: rig.NoNode())
