@@ -157,6 +157,12 @@ void replica_members(struct replica *r, struct admin_members *call)
         return;
     }
     enum status st = replica_has_leader(r);
+    /* The leader checks this too, unless it is too old to decode the order. */
+    if (st == ST_OK && call->op == ADMIN_MEMBER_SET_WITNESS &&
+        !replica_leads(r) &&
+        replica_format_up_to(r, STORE_WITNESS_FORMAT) < STORE_WITNESS_FORMAT) {
+        st = ST_OLD_MEMBER;
+    }
     const enum status bad = check_call(call);
     st = bad != ST_OK ? bad : st;
     replica_submit(r, &call->call, PENDING_MEMBERS, true, st);

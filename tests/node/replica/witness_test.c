@@ -103,6 +103,18 @@ TEST(witness, its_format_begins_with_it_and_waits_for_every_member)
     rig_end(&r);
 }
 
+TEST(witness, a_follower_refuses_it_beside_a_leader_that_would_not_respond)
+{
+    log_set_level(LOG_ERROR);
+    struct rig r = {.of_three = true, .versions_behind = 2};
+    rig_start(&r);
+    rig_hear(&r, (struct raft_message){
+                     .type = RAFT_MSG_HEARTBEAT, .from = PARTNER, .term = 5});
+    rig_settle(&r);
+    EXPECT_INT(change(&r, ADMIN_MEMBER_SET_WITNESS, WITNESS), ST_OLD_MEMBER);
+    rig_end(&r);
+}
+
 TEST(witness, a_lone_leader_removes_its_partner_but_not_itself_or_the_witness)
 {
     struct rig r;
