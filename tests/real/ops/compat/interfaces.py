@@ -19,7 +19,7 @@ import sys
 import time
 from pathlib import Path
 
-from harness import ROOT, joined, rig, tap
+from harness import ROOT, joined, rig, tap, witness
 from harness.tap import expect
 
 sys.path.append(ROOT + "/packaging")
@@ -105,6 +105,11 @@ def status_of(port, path):
             return connection.getresponse().status
 
 
+def make_patient(*machines):
+    for machine in machines:
+        machine.environment.update(ETCDCTL_COMMAND_TIMEOUT="%ds" % PATIENCE_S, ETCDCTL_DIAL_TIMEOUT="%ds" % PATIENCE_S)
+
+
 class Survey:
     """Uses a cluster of one member, and collects the names that it sees."""
 
@@ -112,8 +117,7 @@ class Survey:
         self.program, self.cleanup, self.names = program, cleanup, set()
         self.member, self.client, self.plain = joined.machines("n1", "web", "plain")
         self.member.environment["KEELFS_ACCESS_LOG"] = self.member.root + "/access"
-        for machine in (self.member, self.client, self.plain):
-            machine.environment.update(ETCDCTL_COMMAND_TIMEOUT="%ds" % PATIENCE_S, ETCDCTL_DIAL_TIMEOUT="%ds" % PATIENCE_S)
+        make_patient(self.member, self.client, self.plain)
         self.mount = Path(self.member.mount)
 
     def add(self, kind, names):
@@ -322,6 +326,22 @@ class Survey:
         self.ask("standby status", "--endpoints " + url, on=self.plain)
         self.ask("standby promote", "--endpoints " + url, on=self.plain)
 
+    def witness_commands(self):
+        """Starts a further cluster, because a witness needs two members."""
+        pair = witness.Pair(adds=False)
+        make_patient(*pair.members)
+        made = self.ask("witness init", on=pair.witness)
+        self.ask("witness add", f"{made['address']} {made['token']}", on=pair.n1)
+        self.ask("status", on=pair.n1)
+
+        def remove():
+            """The cluster refuses while one member works alone, as it may on a busy machine."""
+            done = pair.n1.attempt("witness", "remove", "-w", "json")
+            return done.returncode == 0 and done.stdout
+        self.add_json("witness remove", tap.wait_until(remove, 60, "the removal of the witness", pause=0.5))
+        for machine in (*pair.members, pair.witness):
+            machine.stop()
+
     def run(self):
         self.setup()
         self.installed_files()
@@ -336,6 +356,7 @@ class Survey:
         self.add_json("access-log", self.member.read("access"))
         self.ask("recover", "--yes")
         self.ask("restore", f"{self.member.root}/saved --name n1 --address 127.0.0.1 --port {self.client.port}", on=self.plain)
+        self.witness_commands()
         return self.names
 
 
