@@ -18,7 +18,7 @@ enum status page_guard_read(struct damage *damage, const char *what,
                             enum status (*run)(void *arg, struct fault *reterr),
                             void *arg, struct fault *reterr)
 {
-    sigjmp_buf here;
+    __attribute__((uninitialized)) sigjmp_buf here;
     sigjmp_buf *const outer = reader;
     if (sigsetjmp(here, 0) == 0) {
         reader = &here;

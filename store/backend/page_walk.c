@@ -1,18 +1,5 @@
 #include "store/backend/page_walk.h"
 
-/* As bytes_compare(). Short keys of one size, as those of bins, need no call:
- * two overlapping numbers cover them. */
-static int compare(struct bytes a, struct bytes b)
-{
-    const size_t word = sizeof(uint64_t);
-    if (a.size != b.size || a.size < word || a.size > 2 * word) {
-        return bytes_compare(a, b);
-    }
-    const size_t at = memcmp(a.data, b.data, word) == 0 ? a.size - word : 0;
-    const uint64_t x = get_u64_be(a.data + at), y = get_u64_be(b.data + at);
-    return (x > y) - (x < y);
-}
-
 /* Returns the index of the first node in [from, count) whose key is not less
  * than `key`, or `count`. */
 static uint32_t find(const struct file_map *m, const uint8_t *page,
@@ -25,7 +12,7 @@ static uint32_t find(const struct file_map *m, const uint8_t *page,
     while (low < high && !*ret_exact) {
         const uint32_t middle = low + (high - low) / 2;
         const uint8_t *node = node_at(m, page, middle);
-        const int order = node == NULL ? 0 : compare(key_of(node), key);
+        const int order = node == NULL ? 0 : key_compare(key_of(node), key);
         if (order < 0) {
             low = middle + 1;
         } else {

@@ -66,6 +66,19 @@ static inline struct bytes key_of(const uint8_t *node)
     return (struct bytes){node + NODE_HEAD, get_u16(node + 6)};
 }
 
+/* As bytes_compare(). Short keys of one size, as those of bins, need no call:
+ * two overlapping numbers cover them. */
+static inline int key_compare(struct bytes a, struct bytes b)
+{
+    const size_t word = sizeof(uint64_t);
+    if (a.size != b.size || a.size < word || a.size > 2 * word) {
+        return bytes_compare(a, b);
+    }
+    const size_t at = memcmp(a.data, b.data, word) == 0 ? a.size - word : 0;
+    const uint64_t x = get_u64_be(a.data + at), y = get_u64_be(b.data + at);
+    return (x > y) - (x < y);
+}
+
 static inline uint64_t child_of(const uint8_t *node)
 {
     return get_u32(node) | (uint64_t)get_u16(node + 4) << 32;
