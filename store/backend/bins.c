@@ -1,6 +1,7 @@
 #include "store/backend/bins.h"
 
 #include "lib/base/hash/crc32c.h"
+#include "lib/base/must.h"
 #include "store/backend/page_guard.h"
 #include "store/backend/page_walk.h"
 
@@ -87,33 +88,46 @@ static void find_entry(struct lookup *l)
     }
 }
 
-/* Looks for the entry straight in the mapped pages, which takes a list of small
- * values far less time than a cursor of LMDB for each. Returns false if that is
- * not possible or the entry is not found, so that LMDB has the last word. */
-static bool find_in_map(struct lookup *l, struct bytes name)
+/* Finds the first bin from this number on, straight in the mapped pages. */
+static bool glance_bin(const struct tree *t, uint64_t number, struct bin *ret)
 {
-    const struct tree *t = l->bins;
-    if (t->map == NULL || l->access == BINS_VERIFY) {
-        return false;
-    }
     struct file_map map = *t->map;
     map.memory = NULL; /* the caller has probed the pages, or may wait */
     struct glance g;
-    struct bytes key, list;
-    const bool is_found = glance_find(&g, &map, t->root, name) &&
+    struct bytes key, list, bytes;
+    uint8_t name[BIN_KEY_SIZE];
+    const struct bytes from = bytes_in(bin_key(name, number, BIN_LIST));
+    const bool is_found = glance_find(&g, &map, t->root, from) &&
                           glance_take(&g, &key, &list) && is_list(key, list) &&
-                          glance_take(&g, &key, &l->found.bytes) &&
+                          glance_take(&g, &key, &bytes) &&
                           is_part(key, BIN_BYTES);
     if (is_found) {
-        l->found.entries = bytes_after(list, BIN_LIST_HEAD);
+        *ret = (struct bin){number, bytes_after(list, BIN_LIST_HEAD), bytes};
+    }
+    return is_found;
+}
+
+/* Looks for the entry without a cursor of LMDB, which would take most of the
+ * time for a small value. Returns false if that is not possible or the entry is
+ * not found, so that LMDB has the last word. */
+static bool find_in_map(struct lookup *l)
+{
+    const struct tree *t = l->bins;
+    if (t->cache == NULL || l->access == BINS_VERIFY) {
+        return false;
+    }
+    struct bin *slot = &t->cache->slots[l->number % count_of(t->cache->slots)];
+    if (slot->number == l->number || glance_bin(t, l->number, slot)) {
+        l->found = *slot;
         find_entry(l);
     }
     return l->has_entry;
 }
 
-static int read_bin(struct lookup *l, MDB_val key)
+static int read_bin(struct lookup *l)
 {
-    MDB_val list, bytes;
+    uint8_t name[BIN_KEY_SIZE];
+    MDB_val key = bin_key(name, l->number, BIN_LIST), list, bytes;
     const int rc = seek_list(l, &key, &list);
     if (rc != MDB_SUCCESS) {
         return rc == MDB_NOTFOUND ? MDB_SUCCESS : rc;
@@ -135,29 +149,31 @@ static int read_bin(struct lookup *l, MDB_val key)
     return MDB_SUCCESS;
 }
 
-static bool is_resident(const struct tree *t, struct bytes key)
+static bool is_resident(const struct tree *t, uint64_t number)
 {
+    if (t->map == NULL || t->map->memory == NULL) {
+        return true;
+    }
     struct glance g;
+    uint8_t name[BIN_KEY_SIZE];
+    const struct bytes key = bytes_in(bin_key(name, number, BIN_LIST));
     /* The bin's two rows may lie in the next leaf. */
-    return t->map == NULL || t->map->memory == NULL ||
-           (glance_find(&g, t->map, t->root, key) &&
-            glance_move(&g, g.depth, true) && glance_move(&g, g.depth, true));
+    return glance_find(&g, t->map, t->root, key) &&
+           glance_move(&g, g.depth, true) && glance_move(&g, g.depth, true);
 }
 
 static enum status run_lookup(void *arg, struct fault *reterr)
 {
     struct lookup *l = arg;
     const struct tree *t = l->bins;
-    uint8_t name[BIN_KEY_SIZE];
-    const MDB_val key = bin_key(name, l->number, BIN_LIST);
-    if (l->access == BINS_PROBE && !is_resident(t, bytes_in(key))) {
+    if (l->access == BINS_PROBE && !is_resident(t, l->number)) {
         return ST_BUSY;
     }
-    if (find_in_map(l, bytes_in(key))) {
+    if (find_in_map(l)) {
         return ST_OK;
     }
     int rc = mdb_cursor_open(t->txn, t->dbi, &l->cursor);
-    rc = rc == MDB_SUCCESS ? read_bin(l, key) : rc;
+    rc = rc == MDB_SUCCESS ? read_bin(l) : rc;
     if (rc == MDB_CORRUPTED) {
         return bin_corrupt(t, reterr);
     }

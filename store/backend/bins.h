@@ -41,7 +41,7 @@ enum status row_take_value(const struct tree *bins, struct row *row,
                            enum bins_access access,
                            struct fault *reterr) MUST_USE;
 
-/* --- for bins_write.c; store/FORMAT.md has the layout --- */
+/* --- for bins_write.c and view.c; store/FORMAT.md has the layout --- */
 
 #define BIN_SLOTS      32u /* a place is a bin's number times this, plus a slot */
 #define BIN_KEY_SIZE   10u
@@ -54,6 +54,13 @@ enum bin_part { BIN_LIST, BIN_BYTES };
 struct bin {
     uint64_t number; /* 0: there is none */
     struct bytes entries, bytes;
+};
+
+/* The bins that the lookups of one read transaction have found, which saves
+ * later ones the descent from the root. Each has the number that was asked for,
+ * and lies in the slot that this number selects. */
+struct bin_cache {
+    struct bin slots[1024];
 };
 
 struct bin_entry {

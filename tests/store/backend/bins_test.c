@@ -113,6 +113,21 @@ TEST(bins, list_exactly_the_values_of_the_rows_and_stay_half_full)
     rig_end(&r);
 }
 
+TEST(bins, are_found_when_they_outnumber_the_slots_of_the_cache)
+{
+    struct rig r;
+    struct prng chance;
+    prng_init(&chance, test_seed());
+    rig_begin(&r);
+    const unsigned count = count_of(r.store->view.bin_cache.slots) + 100;
+    for (unsigned i = 0; i < count; i++) {
+        put(&r, &chance, 3 * i + 1, PAGE_ROOM - 100);
+    }
+    rig_flush(&r);
+    EXPECT_INT(check_bins(r.store), count);
+    rig_end(&r);
+}
+
 /* Calls `meanwhile` between the copy and the switch. */
 static void defragment(struct rig *r, bool converts,
                        void (*meanwhile)(struct rig *r))
