@@ -291,17 +291,13 @@ static enum status start_node(struct server *s, struct fault *reterr)
     options.keeps_last_known = keeps_last_known(s);
     options.taking_over = progress_moved;
     options.on_join_retry = notify_alive;
-    const bool gets_private_port = private_port_is_due(s->options);
+    options.marks_private_port = private_port_is_due(s->options);
     progress_begin("migrating from etcd", NULL);
     enum status st = node_start(s->loop, &options, node_is_ready,
                                 node_has_failed, s, &s->node, reterr);
     progress_end();
     if (st != ST_OK) {
         s->node = NULL;
-        return st;
-    }
-    st = gets_private_port ? private_port_mark(s->options, reterr) : ST_OK;
-    if (st != ST_OK) {
         return st;
     }
     if (options.force_new_cluster) {

@@ -19,13 +19,6 @@ bool private_port_is_due(const struct server_options *o)
     return !has_data && uses_default_port(o);
 }
 
-enum status private_port_mark(const struct server_options *o,
-                              struct fault *reterr)
-{
-    return file_write(o->data_dir, DATA_DIR_PRIVATE_PORT, 0600, bytes_of(""),
-                      reterr);
-}
-
 bool private_port_applies(const struct server_options *o)
 {
     return o->mounts_count > 0 && uses_default_port(o) &&

@@ -12,9 +12,6 @@
 /* Call this before the member starts: whether its data directory is to get the
  * marker. */
 bool private_port_is_due(const struct server_options *o);
-/* Creates the marker, once the data directory exists. */
-enum status private_port_mark(const struct server_options *o,
-                              struct fault *reterr) MUST_USE;
 /* Whether the port is private while authentication is off. */
 bool private_port_applies(const struct server_options *o);
 

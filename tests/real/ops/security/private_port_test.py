@@ -96,5 +96,25 @@ def a_separate_wal_changes_nothing(base):
         member.stop()
 
 
+@test(needs=("curl",))
+def a_failed_first_start_changes_nothing(base):
+    """It has created the store already when it finds its peer port taken."""
+    rig.need_root("acting as another user")
+    if is_answered(0):
+        raise tap.Skip("another server has the default port")
+    member = Member(base, mounts=("a",))
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        url = "http://127.0.0.1:%d" % taken.getsockname()[1]
+        words = ["server", "--data-dir", member.data, "--listen-peer-urls", url, "--initial-advertise-peer-urls", url,
+                 "--initial-cluster", "default=%s,other=http://127.0.0.1:1" % url]
+        failed = subprocess.run([rig.keelfs(), *words], capture_output=True, text=True, timeout=30)
+    expect("already in use" in failed.stderr and os.path.isdir(member.data + "/store"), failed.stderr)
+    try:
+        member.start()
+        expect_equal((is_answered(0), is_answered(65534)), (True, False))
+    finally:
+        member.stop()
+
+
 if __name__ == "__main__":
     tap.main(__doc__, lambda options: rig.NoNode())
