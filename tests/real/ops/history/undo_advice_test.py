@@ -57,6 +57,15 @@ def the_parts_of_a_split_removal_are_undone_and_nothing_else(base: str) -> None:
 
 
 @test(limit=120)
+def a_second_removal_of_restored_files_does_not_continue_the_first(base: str) -> None:
+    with served(base) as (server, (root, _)):
+        for content in "first", "second":
+            shell("mkdir d; echo %s | tee d/{1..4}; sleep 1.1; rm -r d" % content, root)
+        undo(server, root, changes(server.endpoint, root)[0]["number"], "--all-parts", "--yes")
+        expect_equal(shell("cat d/*", root), "second\n" * 4)
+
+
+@test(limit=120)
 def an_earlier_part_is_found_behind_many_other_writes(base: str) -> None:
     with served(base) as (server, (root, _)):
         shell("mkdir d; echo good | tee d/{1..4}; rm d/[12]", root)
