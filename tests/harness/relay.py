@@ -1,4 +1,4 @@
-"""A TCP relay that delays a client's connection, and counts the client's round trips."""
+"""TCP relays that delay or throttle a client's connection, and count the client's round trips."""
 
 import contextlib
 import queue
@@ -8,6 +8,7 @@ import time
 
 PREFACE_SIZE, FRAME_HEADER_SIZE = 24, 9  # of HTTP/2
 DATA = 0  # the type of the frames that carry gRPC messages
+PACKET_SIZE = 16384  # of a shaped link
 
 
 class Relay:
@@ -61,10 +62,28 @@ class Relay:
                 chunks.put((now + self.round_trip_s / 2, data))
         chunks.put((0, b""))
 
-    @staticmethod
-    def deliver(chunks: queue.SimpleQueue[tuple[float, bytes]], target: socket.socket) -> None:
+    def deliver(self, chunks: queue.SimpleQueue[tuple[float, bytes]], target: socket.socket) -> None:
         with contextlib.suppress(OSError):
             for due, data in iter(chunks.get, (0, b"")):
                 time.sleep(max(due - time.monotonic(), 0))
                 target.sendall(data)
+            target.shutdown(socket.SHUT_WR)
+
+
+class ShapedRelay(Relay):
+    """In each direction, a token bucket lets `burst` bytes pass at once, and then `rate` bytes a second."""
+
+    def __init__(self, port: int, round_trip_s: float, rate: int, burst: int = 0) -> None:
+        self.rate, self.burst = rate, burst
+        super().__init__(port, round_trip_s)
+
+    def deliver(self, chunks: queue.SimpleQueue[tuple[float, bytes]], target: socket.socket) -> None:
+        paid_until = 0.0
+        with contextlib.suppress(OSError):
+            for due, data in iter(chunks.get, (0, b"")):
+                for at in range(0, len(data), PACKET_SIZE):
+                    packet = data[at:at + PACKET_SIZE]
+                    paid_until = max(paid_until, due - self.burst / self.rate) + len(packet) / self.rate
+                    time.sleep(max(max(due, paid_until) - time.monotonic(), 0))
+                    target.sendall(packet)
             target.shutdown(socket.SHUT_WR)

@@ -6,11 +6,16 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "lib/base/clock.h"
 #include "lib/base/file.h"
 #include "lib/base/path.h"
 #include "lib/base/text.h"
+#include "lib/base/time_units.h"
 #include "lib/kv/trial.h"
 #include "lib/kv/words.h"
+
+/* In this time, a link of 300 kbit/s carries the largest response, of 2 MiB. */
+#define SLOW_TRANSFER_NS (60 * SECOND_NS)
 
 void script_fini(struct script *t)
 {
@@ -187,6 +192,17 @@ int script_run(const struct script *t, const char *mount, struct buf *response)
     /* After a timeout, the response can be the explanation. */
     return bytes_starts_with(buf_bytes(to), bytes_of("SUCCESS\n")) ? 0
                                                                    : ETIMEDOUT;
+}
+
+int script_run_after_timeout(const struct script *t, const char *mount)
+{
+    const int64_t end_ns = clock_ns(CLOCK_MONOTONIC) + SLOW_TRANSFER_NS;
+    int error = script_run(t, mount, NULL);
+    while (error == ETIMEDOUT && clock_ns(CLOCK_MONOTONIC) < end_ns) {
+        (void)sleep(1);
+        error = script_run(t, mount, NULL);
+    }
+    return error;
 }
 
 /* --- reading the response --- */

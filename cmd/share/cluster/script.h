@@ -58,6 +58,10 @@ void script_allow_many(struct script *t, const struct source *s);
  * and after E2BIG: the transaction is too large for this cluster, or the mount
  * is too old for it. `response` may be NULL. */
 int script_run(const struct script *t, const char *mount, struct buf *response);
+/* On a slow link, a large transaction that has timed out is still in transit,
+ * and later requests time out behind it. This repeats a script that changes
+ * nothing until it gets a response, for a minute at most. */
+int script_run_after_timeout(const struct script *t, const char *mount);
 
 /* The result of one script_stat(). */
 struct script_stat {

@@ -97,9 +97,27 @@ static int copy_path(const struct side *s, const struct share_path *p,
     return side_create(s, at, &p->local, &access, &step, NULL);
 }
 
+static struct store_key key_in(const char *top, const struct share_path *p)
+{
+    return (struct store_key){top, p->key, p->local.kind == ENTRY_DIRECTORY};
+}
+
+/* A batch that has timed out may have been stored all the same. Otherwise this
+ * sets *count to 0. */
+static int check_late_batch(const struct source *s, struct store_key first,
+                            size_t *count)
+{
+    scoped_script t = {0};
+    script_compare(&t, first, '>', 0);
+    const int error = script_run_after_timeout(&t, s->mount);
+    *count = error == 0 ? *count : 0;
+    return error == EAGAIN ? 0 : error;
+}
+
 /* Copies as many of the paths as the text holds, and sets *count to that. A
  * large batch would time out on a slow link. So the text has about *size_max
- * bytes at most, and that grows only after a quick batch. */
+ * bytes at most. That grows after a quick batch, and shrinks after a timeout.
+ */
 static int copy_batch(const struct source *s, const char *top,
                       struct share_path *const *paths, size_t *count,
                       size_t *size_max)
@@ -109,8 +127,7 @@ static int copy_batch(const struct source *s, const char *top,
     int error = 0;
     for (; added < *count && error == 0; added++) {
         const struct share_path *p = paths[added];
-        const struct store_key key = {top, p->key,
-                                      p->local.kind == ENTRY_DIRECTORY};
+        const struct store_key key = key_in(top, p);
         /* A byte can take four characters, and a key is there twice. */
         const bool fits =
             script_size(&t) + 4 * (p->local.size + 2 * PATH_MAX) <=
@@ -132,6 +149,10 @@ static int copy_batch(const struct source *s, const char *top,
         error == 0 && clock_ns(CLOCK_MONOTONIC) - began_ns < QUICK_NS;
     if (was_quick && 2 * script_size(&t) > *size_max) {
         *size_max = 2 * script_size(&t);
+    }
+    if (error == ETIMEDOUT && *size_max > SCRIPT_SIZE_SMALL) {
+        *size_max = SCRIPT_SIZE_SMALL;
+        error = check_late_batch(s, key_in(top, paths[0]), count);
     }
     return error == EAGAIN ? EEXIST : error;
 }

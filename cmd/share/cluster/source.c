@@ -11,13 +11,11 @@
 #include "cmd/share/cluster/source_list.h"
 #include "cmd/share/rules/acl_masks.h"
 #include "cmd/share/rules/obstacles.h"
-#include "lib/base/clock.h"
 #include "lib/base/file.h"
 #include "lib/base/mount_table.h"
 #include "lib/base/path.h"
 #include "lib/base/safe_path.h"
 #include "lib/base/text.h"
-#include "lib/base/time_units.h"
 #include "lib/kv/accounts.h"
 #include "lib/kv/trial.h"
 
@@ -25,8 +23,6 @@
 /* Paths that one transaction reads. The second fits into --max-txn-ops. */
 #define BATCH_MAX   1024
 #define BATCH_SMALL 100
-/* A batch's response has up to 2 MiB, which take so long at 300 kbit/s. */
-#define LATE_RESPONSE_NS (60 * SECOND_NS)
 
 /* --- the mount --- */
 
@@ -339,17 +335,12 @@ static int read_in_batches(struct source *s, const struct source_list *list,
     return error;
 }
 
-/* On a slow link, the response to a batch that has timed out is still on its
- * way, and the reads of single files would time out behind it. */
+/* The reads of single files would time out behind a batch that has. */
 static void await_late_response(const struct source *s)
 {
-    const int64_t end_ns = clock_ns(CLOCK_MONOTONIC) + LATE_RESPONSE_NS;
     scoped_script t = {0};
     script_stat(&t, (struct store_key){.top = s->mark_key, .key = "A"}, false);
-    while (script_run(&t, s->mount, NULL) == ETIMEDOUT &&
-           clock_ns(CLOCK_MONOTONIC) < end_ns) {
-        (void)sleep(1);
-    }
+    (void)script_run_after_timeout(&t, s->mount);
 }
 
 static void note_missing(struct source *s, struct share_path *p)

@@ -16,7 +16,7 @@ import time
 
 from harness import ROOT, calls, cluster, metrics, release, remote, rig, served, tap
 from harness.ports import free_ports
-from harness.relay import Relay
+from harness.relay import ShapedRelay
 from harness.tap import expect, expect_equal, test
 
 PROXY = os.path.join(ROOT, "tests/differential/proxy.py")
@@ -259,20 +259,9 @@ def a_distant_change_log_reads_a_large_value_in_larger_parts(base):
 
 @contextlib.contextmanager
 def shaped_mount(base, value, rate, burst):
-    """Yields a mount whose `file` has this value, and the revision that wrote it. A token bucket lets `burst` bytes
-    pass at once, and then `rate` bytes a second."""
-    class ShapedRelay(Relay):
-        @staticmethod
-        def deliver(chunks, target):
-            paid_until = 0
-            with contextlib.suppress(OSError):
-                for due, data in iter(chunks.get, (0, b"")):
-                    paid_until = max(paid_until, due - burst / rate) + len(data) / rate
-                    time.sleep(max(max(due, paid_until) - time.monotonic(), 0))
-                    target.sendall(data)
-
+    """Yields a mount behind a shaped link whose `file` has this value, and the revision that wrote it."""
     with cluster.running(cluster.members_of(base, 1)) as members, mounted(base, members[0], "w") as w, \
-            contextlib.closing(ShapedRelay(int(members[0].url.rsplit(":", 1)[1]), 0.02)) as relay, \
+            contextlib.closing(ShapedRelay(int(members[0].url.rsplit(":", 1)[1]), 0.02, rate, burst)) as relay, \
             contextlib.closing(remote.Remote(base, relay.endpoint, "r", "timeout=5s")) as far:
         calls.put(w + "/file", b"")
         calls.put(w + "/file", value)

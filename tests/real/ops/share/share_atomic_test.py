@@ -7,17 +7,17 @@ import contextlib
 import os
 import shutil
 import stat
-import time
 
 from harness import rig, tap
 from harness.calls import put, read
 from harness.member import standalone
-from harness.relay import Relay
+from harness.relay import ShapedRelay
 from harness.remote import Remote
 from harness.shares import Share
 from harness.tap import expect, expect_equal, test
 
 MARK = ".#keelfs-incomplete"
+MBIT = 125_000  # bytes
 
 
 def fill(top, files):
@@ -188,25 +188,13 @@ def a_first_copy_and_a_join_take_few_revisions_and_requests(base):
         expect(tree(base + "/two") == tree(base + "/one"), "the machines differ")
 
 
-class SlowRelay(Relay):
-    """It carries 1 Mbit/s in each direction."""
-
-    @staticmethod
-    def deliver(chunks, target):
-        with contextlib.suppress(OSError):
-            for _, data in iter(chunks.get, (0, b"")):
-                for at in range(0, len(data), 4096):
-                    time.sleep(len(data[at:at + 4096]) / 125e3)
-                    target.sendall(data[at:at + 4096])
-
-
 @test(limit=300, soak="waits for a slow link")
 def a_first_copy_and_an_edit_pass_a_link_that_is_too_slow_for_one_transaction(base):
     def files(letter):
         return {"f%d" % i: letter * 20000 for i in range(50)}  # they take 8 s, and a call times out after 5 s
     top, source = base + "/etc/app", base + "/own/app"
     fill(top, files(b"a"))
-    with (standalone(base, mounts=["own"]) as server, contextlib.closing(SlowRelay(server.port, 0)) as relay,
+    with (standalone(base, mounts=["own"]) as server, contextlib.closing(ShapedRelay(server.port, 0, MBIT)) as relay,
           Remote(base, relay.endpoint) as far, Share(base, far.root, far.root + "/app", top) as share):
         tap.wait_until(lambda: contents(source) == files(b"a"), 60, "the first copy")
         share.settle()
@@ -222,12 +210,23 @@ def so_does_a_join(base):
     top, files = base + "/etc/app", {"f%d" % i: b"%19999d\n" % i for i in range(100)}  # they take 16 s
     fill(base + "/first", files)
     os.makedirs(top)
-    with standalone(base, mounts=["own"]) as server, contextlib.closing(SlowRelay(server.port, 0)) as relay:
+    with standalone(base, mounts=["own"]) as server, contextlib.closing(ShapedRelay(server.port, 0, MBIT)) as relay:
         with Share(base, server.root, server.root + "/app", base + "/first") as first:
             first.settle()
         with Remote(base, relay.endpoint) as far, Share(base, far.root, far.root + "/app", top) as share:
             tap.wait_until(lambda: contents(top) == files, 120, "the join")
             expect("timed out" not in share.output(), "a round has failed, and so would `keelfs share`")
+
+
+@test(limit=300, soak="waits for a slow link")
+def a_first_copy_continues_when_the_burst_of_a_shaped_link_has_ended(base):
+    top, files = base + "/etc/app", {"f%d" % i: b"%19999d\n" % i for i in range(200)}
+    fill(top, files)
+    with (standalone(base, mounts=["own"]) as server,
+          contextlib.closing(ShapedRelay(server.port, 0, MBIT, burst=2 << 20)) as relay,
+          Remote(base, relay.endpoint) as far, Share(base, far.root, far.root + "/app", top) as share):
+        tap.wait_until(lambda: contents(base + "/own/app") == files or "timed out" in share.output(), 120, "the first copy")
+        expect("timed out" not in share.output(), "the copy has failed: " + share.output())
 
 
 @test(limit=120, needs=["etcd"])
