@@ -289,12 +289,12 @@ int listener_open(struct loop *loop, const struct listener_options *options,
 static enum status cannot_listen(const struct peer_address *address, int error,
                                  struct fault *reterr)
 {
-    return error == EADDRNOTAVAIL
-               ? fault_set(reterr, status_of_errno(error),
-                           "cannot listen on %s: %s (this machine does not "
-                           "have that address)",
-                           address->text, strerror(error))
-               : fault_sys(reterr, error, "cannot listen on %s", address->text);
+    /* Not the errno's status, for which a server would blame its disk. */
+    return fault_set(reterr, ST_INVALID, "cannot listen on %s: %s%s",
+                     address->text, strerror(error),
+                     error == EADDRNOTAVAIL
+                         ? " (this machine does not have that address)"
+                         : "");
 }
 
 /* Replaces Debian's 127.0.1.1 with all addresses, unless another listener needs

@@ -109,6 +109,7 @@ def a_failed_first_start_changes_nothing(base):
                  "--initial-cluster", "default=%s,other=http://127.0.0.1:1" % url]
         failed = subprocess.run([rig.keelfs(), *words], capture_output=True, text=True, timeout=30)
     expect("already in use" in failed.stderr and os.path.isdir(member.data + "/store"), failed.stderr)
+    expect("disk" not in failed.stderr, failed.stderr)
     try:
         member.start()
         expect_equal((is_answered(0), is_answered(65534)), (True, False))
