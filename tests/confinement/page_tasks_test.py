@@ -8,6 +8,7 @@ import http.client
 import json
 import os
 import pathlib
+import select
 import signal
 from collections.abc import Iterator
 from typing import Any
@@ -49,6 +50,12 @@ def processes(member: PageHost) -> list[int]:
     return found
 
 
+def reads_wait(member: PageHost, token: str) -> bool:
+    """A member that has lost its leader still serves reads until its read lease ends."""
+    with contextlib.closing(send(member.port, "kv/range", token, **FOLDER)) as read:
+        return not select.select([read.sock], [], [], 1)[0]
+
+
 @contextlib.contextmanager
 def without_quorum() -> Iterator[tuple[PageHost, list[str]]]:
     """Yields a member whose tasks wait in their first read, and the tokens of three users."""
@@ -60,6 +67,7 @@ def without_quorum() -> Iterator[tuple[PageHost, list[str]]]:
             other.kill()
         tap.wait_until(lambda: "leader" not in last_response(send(own.port, "maintenance/status", tokens[0])), 30,
                        "the loss of the leader")
+        tap.wait_until(lambda: reads_wait(own, tokens[0]), 30, "the end of the read lease")
         yield own, tokens
 
 
