@@ -12,7 +12,7 @@ import secrets
 import subprocess
 import sys
 
-from harness import tap
+from harness import cluster, rig, tap
 
 CLONE_NEWNET = 0x40000000
 libc = ctypes.CDLL(None, use_errno=True)
@@ -128,3 +128,18 @@ class Wires:
         for name in reversed(self.made):
             subprocess.run(["ip", "netns", "del", name], stderr=subprocess.DEVNULL, timeout=30)
         self.made = []
+
+
+@contextlib.contextmanager
+def sites(base, round_trip_ms=0, mbit=0):
+    """Yields the network, and a cluster on three of its four machines."""
+    rig.need_root("for network namespaces")
+    with contextlib.closing(Wires(4, round_trip_ms, mbit)) as net:
+        group = cluster.Cluster(base, options=cluster.PATIENT, wrap={n: net.wrap(n) for n in (1, 2, 3)})
+        peers = ",".join("n%d=http://%s:2380" % (n, net.address(n)) for n in (1, 2, 3))
+        for n, m in enumerate(group.members, 1):
+            m.serve_clients("http://%s:2379" % net.address(n))
+            m.arguments += ["--initial-cluster", peers, "--listen-peer-urls=http://%s:2380" % net.address(n),
+                            "--initial-advertise-peer-urls=http://%s:2380" % net.address(n)]
+        with group:
+            yield net, group

@@ -7,26 +7,11 @@ import os
 import subprocess
 import time
 
-from harness import calls, cluster, remote, rig, tap
+from harness import calls, remote, rig, tap
 from harness.tap import expect, test
-from torture.wires import Wires, run
+from torture.wires import run, sites
 
 TIMED = "a busy machine would add delays of its own"
-
-
-@contextlib.contextmanager
-def sites(base, round_trip_ms=0, mbit=0):
-    """Yields the network, and a cluster on three of its four machines."""
-    rig.need_root("for network namespaces")
-    with contextlib.closing(Wires(4, round_trip_ms, mbit)) as net:
-        group = cluster.Cluster(base, options=cluster.PATIENT, wrap={n: net.wrap(n) for n in (1, 2, 3)})
-        peers = ",".join("n%d=http://%s:2380" % (n, net.address(n)) for n in (1, 2, 3))
-        for n, m in enumerate(group.members, 1):
-            m.serve_clients("http://%s:2379" % net.address(n))
-            m.arguments += ["--initial-cluster", peers, "--listen-peer-urls=http://%s:2380" % net.address(n),
-                            "--initial-advertise-peer-urls=http://%s:2380" % net.address(n)]
-        with group:
-            yield net, group
 
 
 @test(limit=120)
