@@ -301,6 +301,7 @@ const char *fs_helpers_private_root(const struct fs *fs);
 
 /* The helper that a request comes from; NULL: somebody else. */
 struct fs_helper *fs_helper_of(struct fs *fs, fuse_req_t req);
+struct fs_helper *fs_helper_of_thread(struct fs *fs, uint32_t thread);
 /* answers.c: what is done with its requests. */
 extern const struct fuse_lowlevel_ops fs_replay_operations;
 
