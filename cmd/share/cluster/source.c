@@ -335,7 +335,9 @@ static int read_in_batches(struct source *s, const struct source_list *list,
     return error;
 }
 
-/* The reads of single files would time out behind a batch that has. */
+/* On a slow link, the response to a batch that has timed out is still arriving.
+ * Reads of single files would queue up behind it and time out too, so this
+ * waits until a small request gets through. */
 static void await_late_response(const struct source *s)
 {
     scoped_script t = {0};
