@@ -194,13 +194,15 @@ int script_run(const struct script *t, const char *mount, struct buf *response)
                                                                    : ETIMEDOUT;
 }
 
-int script_run_after_timeout(const struct script *t, const char *mount)
+int script_await_late_response(const struct source *s)
 {
+    scoped_script t = {0};
+    script_stat(&t, mark_of(s), false);
     const int64_t end_ns = clock_ns(CLOCK_MONOTONIC) + SLOW_TRANSFER_NS;
-    int error = script_run(t, mount, NULL);
+    int error = script_run(&t, s->mount, NULL);
     while (error == ETIMEDOUT && clock_ns(CLOCK_MONOTONIC) < end_ns) {
         (void)sleep(1);
-        error = script_run(t, mount, NULL);
+        error = script_run(&t, s->mount, NULL);
     }
     return error;
 }

@@ -59,9 +59,9 @@ void script_allow_many(struct script *t, const struct source *s);
  * is too old for it. `response` may be NULL. */
 int script_run(const struct script *t, const char *mount, struct buf *response);
 /* On a slow link, a large transaction that has timed out is still in transit,
- * and later requests time out behind it. This repeats a script that changes
- * nothing until it gets a response, for a minute at most. */
-int script_run_after_timeout(const struct script *t, const char *mount);
+ * and later requests time out behind it. This repeats a small read until it
+ * gets a response, for a minute at most. */
+int script_await_late_response(const struct source *s);
 
 /* The result of one script_stat(). */
 struct script_stat {

@@ -102,25 +102,22 @@ static struct store_key key_in(const char *top, const struct share_path *p)
     return (struct store_key){top, p->key, p->local.kind == ENTRY_DIRECTORY};
 }
 
-/* A batch that has timed out may have been stored all the same. Otherwise this
- * sets *count to 0. */
-static int check_late_batch(const struct source *s, struct store_key first,
-                            size_t *count)
-{
-    scoped_script t = {0};
-    script_compare(&t, first, '>', 0);
-    const int error = script_run_after_timeout(&t, s->mount);
-    *count = error == 0 ? *count : 0;
-    return error == EAGAIN ? 0 : error;
-}
+/* What a copy has learnt from its earlier batches. */
+struct batching {
+    /* The approximate limit of a batch's text. A large batch would time out on
+     * a slow link, so this grows after a quick one, and shrinks after a
+     * timeout. */
+    size_t size_max;
+    /* The paths in the previous batch if it has timed out, or else 0. It may be
+     * stored at any time. But the next batch begins with the same path, and
+     * both require that path to be missing, so exactly one of them succeeds. */
+    size_t late_count;
+};
 
-/* Copies as many of the paths as the text holds, and sets *count to that. A
- * large batch would time out on a slow link. So the text has about *size_max
- * bytes at most. That grows after a quick batch, and shrinks after a timeout.
- */
+/* Copies as many of the paths as the text holds, and sets *count to that. */
 static int copy_batch(const struct source *s, const char *top,
                       struct share_path *const *paths, size_t *count,
-                      size_t *size_max)
+                      struct batching *b)
 {
     scoped_script t = {0};
     size_t added = 0;
@@ -133,7 +130,7 @@ static int copy_batch(const struct source *s, const char *top,
             script_size(&t) + 4 * (p->local.size + 2 * PATH_MAX) <=
             SCRIPT_SIZE_MAX;
         const bool may_time_out =
-            added > 0 && script_size(&t) + p->local.size > *size_max;
+            added > 0 && script_size(&t) + p->local.size > b->size_max;
         if (!fits || may_time_out) {
             break;
         }
@@ -147,13 +144,19 @@ static int copy_batch(const struct source *s, const char *top,
     error = error == 0 ? script_run(&t, s->mount, NULL) : error;
     const bool was_quick =
         error == 0 && clock_ns(CLOCK_MONOTONIC) - began_ns < QUICK_NS;
-    if (was_quick && 2 * script_size(&t) > *size_max) {
-        *size_max = 2 * script_size(&t);
+    if (was_quick && 2 * script_size(&t) > b->size_max) {
+        b->size_max = 2 * script_size(&t);
     }
-    if (error == ETIMEDOUT && *size_max > SCRIPT_SIZE_SMALL) {
-        *size_max = SCRIPT_SIZE_SMALL;
-        error = check_late_batch(s, key_in(top, paths[0]), count);
+    if (error == ETIMEDOUT && b->size_max > SCRIPT_SIZE_SMALL) {
+        *b = (struct batching){SCRIPT_SIZE_SMALL, .late_count = added};
+        *count = 0;
+        return script_await_late_response(s);
     }
+    if (error == EAGAIN && b->late_count > 0) {
+        *count = b->late_count;
+        error = 0;
+    }
+    b->late_count = error == 0 ? 0 : b->late_count;
     return error == EAGAIN ? EEXIST : error;
 }
 
@@ -167,10 +170,11 @@ static int copy_paths(const struct source *s, int top,
     if (size > 0 && key[size - 1] == '/') {
         key[size - 1] = '\0';
     }
-    size_t count_max = all, size_max = SCRIPT_SIZE_SMALL;
+    struct batching batching = {.size_max = SCRIPT_SIZE_SMALL};
+    size_t count_max = all;
     for (size_t done = 0; done < all && error == 0;) {
         size_t count = count_max < all - done ? count_max : all - done;
-        error = copy_batch(s, key, paths + done, &count, &size_max);
+        error = copy_batch(s, key, paths + done, &count, &batching);
         if (error == E2BIG && count > 1) {
             count_max = count / 2;
             error = 0;
@@ -258,21 +262,46 @@ static int change_mark(const struct source *s, const char *from, const char *to)
     return error == EAGAIN ? EEXIST : error;
 }
 
+/* Removes the contents of a root on the mount, except for the mark. */
+static int remove_contents(const struct source *s, size_t root)
+{
+    int error = 0;
+    scoped_dir dir = dir_open(side_root(&s->side, root));
+    dir_each (name, &dir) {
+        const bool stays =
+            strcmp(name, MARK_NAME) == 0 ||
+            (is_mount_point(s, root) && strcmp(name, ".keelfs") == 0);
+        const int failure = stays ? 0 : tree_remove(dir.fd, name);
+        error = error != 0 ? error : failure;
+    }
+    return error != 0 ? error : dir.error;
+}
+
 /* A mount point cannot be replaced, and stock etcd renames only 60 keys at
- * once. The mark keeps the other machines from a part of the files. */
+ * once. The mark keeps all machines, including this one, from taking a part of
+ * the files for the whole. So after a failure it stays, as after a power cut,
+ * unless nothing is left of the copy. */
 static int copy_in_place(const struct source *s, size_t i,
-                         enum share_owners owners)
+                         enum share_owners owners, bool *ret_has_left_part)
 {
     const char *machine = s->side.machine, *path = side_root(&s->side, i);
-    int error =
-        change_mark(s, strcmp(s->mark, machine) == 0 ? machine : "", machine);
+    const bool is_repeated = strcmp(s->mark, machine) == 0;
+    int error = change_mark(s, is_repeated ? machine : "", machine);
     if (error != 0) {
         return error;
     }
     (void)mkdir(path, 0700); /* the mark may have created it */
     error = fill(s, ledger_root(s->side.ledger, i), owners,
                  side_open(AT_FDCWD, path, O_RDONLY | O_DIRECTORY, true));
-    if (error != 0 && error != EEXIST) {
+    const bool may_be_stored_later = error == ETIMEDOUT || error == EIO;
+    const bool has_met_earlier_attempt = error == EEXIST && is_repeated;
+    const bool needs_undo = error != 0 && error != EEXIST;
+    *ret_has_left_part = may_be_stored_later || has_met_earlier_attempt ||
+                         (needs_undo && remove_contents(s, i) != 0);
+    if (*ret_has_left_part) {
+        return error;
+    }
+    if (needs_undo) {
         seeding_undo(s, i);
     }
     const int ended = change_mark(s, machine, "");
@@ -283,9 +312,10 @@ static enum status copy(const struct source *s, size_t i,
                         enum share_owners owners, struct fault *reterr)
 {
     const struct share_path *root = ledger_root(s->side.ledger, i);
+    bool has_left_part = false;
     int error;
     if (is_mount_point(s, i)) {
-        error = copy_in_place(s, i, owners);
+        error = copy_in_place(s, i, owners, &has_left_part);
     } else {
         const enum status st = make_parents(s, i, reterr);
         if (st != ST_OK) {
@@ -293,17 +323,20 @@ static enum status copy(const struct source *s, size_t i,
         }
         const bool may_be_too_many =
             s->attrs.is_unsupported && root->local.kind == ENTRY_DIRECTORY;
-        error = may_be_too_many ? copy_in_place(s, i, owners)
+        error = may_be_too_many ? copy_in_place(s, i, owners, &has_left_part)
                                 : copy_beside(s, root, owners);
     }
     const bool is_denied = error == EACCES || error == EROFS || error == EPERM;
-    return error == 0
-               ? ST_OK
-               : fault_set(reterr, error == EEXIST ? ST_EXISTS : ST_IO, "%s%s",
-                           strerror(error),
-                           is_denied ? "; share it from a machine that can "
-                                       "write there first"
-                                     : "");
+    const char *advice = "";
+    if (has_left_part) {
+        advice = "; a part of the copy may remain, so remove that before you "
+                 "share it again";
+    } else if (is_denied) {
+        advice = "; share it from a machine that can write there first";
+    }
+    return error == 0 ? ST_OK
+                      : fault_set(reterr, error == EEXIST ? ST_EXISTS : ST_IO,
+                                  "%s%s", strerror(error), advice);
 }
 
 enum status seeding_run(struct source *s, size_t root, enum share_owners owners,
@@ -340,10 +373,5 @@ void seeding_undo(const struct source *s, size_t root)
         (void)tree_remove(at.directory, at.name);
         return;
     }
-    scoped_dir dir = dir_open(s->mount);
-    dir_each (name, &dir) {
-        if (strcmp(name, ".keelfs") != 0) {
-            (void)tree_remove(dir.fd, name);
-        }
-    }
+    (void)remove_contents(s, root);
 }

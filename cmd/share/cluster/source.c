@@ -335,16 +335,6 @@ static int read_in_batches(struct source *s, const struct source_list *list,
     return error;
 }
 
-/* On a slow link, the response to a batch that has timed out is still arriving.
- * Reads of single files would queue up behind it and time out too, so this
- * waits until a small request gets through. */
-static void await_late_response(const struct source *s)
-{
-    scoped_script t = {0};
-    script_stat(&t, (struct store_key){.top = s->mark_key, .key = "A"}, false);
-    (void)script_run_after_timeout(&t, s->mount);
-}
-
 static void note_missing(struct source *s, struct share_path *p)
 {
     s->changes +=
@@ -509,7 +499,7 @@ static int read_once(struct source *s, bool *ret_has_changed,
             failure = read_in_batches(s, &list, BATCH_SMALL);
         }
         if (failure == ETIMEDOUT) {
-            await_late_response(s);
+            (void)script_await_late_response(s);
         }
         /* So far, the ledger has only got the versions that the list names. */
         changes = list.is_of_one_revision ? s->changes : changes;

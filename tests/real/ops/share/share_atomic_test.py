@@ -8,10 +8,10 @@ import os
 import shutil
 import stat
 
-from harness import rig, tap
+from harness import delays, rig, tap
 from harness.calls import put, read
 from harness.member import standalone
-from harness.relay import ShapedRelay
+from harness.relay import Relay, ShapedRelay
 from harness.remote import Remote
 from harness.shares import Share
 from harness.tap import expect, expect_equal, test
@@ -227,6 +227,56 @@ def a_first_copy_continues_when_the_burst_of_a_shaped_link_has_ended(base):
           Remote(base, relay.endpoint) as far, Share(base, far.root, far.root + "/app", top) as share):
         tap.wait_until(lambda: contents(base + "/own/app") == files or "timed out" in share.output(), 120, "the first copy")
         expect("timed out" not in share.output(), "the copy has failed: " + share.output())
+
+
+class StallingRelay(Relay):
+    """Makes the server's next sync take 7 s, just before it passes on the first request that contains `text`."""
+
+    def __init__(self, server, text):
+        self.server, self.text, self.tracer = server, text, contextlib.ExitStack()
+        super().__init__(server.port, 0)
+
+    def deliver(self, chunks, target):
+        with contextlib.suppress(OSError):
+            for _, data in iter(chunks.get, (0, b"")):
+                if self.text and self.text in data:
+                    self.text = None
+                    self.tracer.enter_context(delays.delayed(self.server, "fdatasync", "7s:when=1"))
+                target.sendall(data)
+
+    def close(self):
+        super().close()
+        self.tracer.close()
+
+
+@contextlib.contextmanager
+def copy_with_stall(base, stalled_file):
+    """Copies files into a mount point, and yields the share, the mount point and the files when that has ended."""
+    files = {"f%03d" % i: b"file %03d\n" % i * 1000 for i in range(150)}
+    fill(base + "/app", files)
+    with (standalone(base, mounts=[]) as server, contextlib.closing(StallingRelay(server, b"file %03d" % stalled_file)) as relay,
+          Remote(base, relay.endpoint) as far, Share(base, far.root, far.root, base + "/app") as share):
+        tap.wait_until(share.output, 60, "the end of the copy")
+        expect(relay.text is None, "the disk has not stalled")
+        yield share, far.root, files
+
+
+@test(limit=120, needs=["strace"], soak="waits for a stalled disk")
+def a_first_copy_continues_if_a_large_batch_is_stored_after_its_timeout(base):
+    with copy_with_stall(base, 50) as (share, source, files):
+        share.settle()
+        expect(contents(share.directory) == files, "the machine has lost files")
+        expect(contents(source) == files, "the cluster lacks files")
+
+
+@test(limit=120, needs=["strace"], soak="waits for a stalled disk")
+def the_rest_of_a_failed_first_copy_does_not_replace_the_local_files(base):
+    with copy_with_stall(base, 0) as (share, source, files):
+        tap.wait_until(lambda: "f000" in os.listdir(source), 30, "the late batch")
+        share.settle("share_stalled")
+        expect(contents(share.directory) == files, "the machine has lost files")
+        expect_equal(share.order("publish"), [], "the problems after --publish")
+        expect(contents(source) == files, "the cluster lacks files")
 
 
 @test(limit=120, needs=["etcd"])
