@@ -183,6 +183,9 @@ int script_run(const struct script *t, const char *mount, struct buf *response)
     int error = file_write_all(fd, buf_bytes(&text));
     error = error == 0 ? file_read_rest(fd, to, SIDE_SIZE_MAX) : error;
     (void)close(fd);
+    if (error == EAGAIN) {
+        return EBUSY; /* the member has refused it for lack of resources */
+    }
     if (error != 0) {
         return error == EINVAL || error == EFBIG ? E2BIG : error;
     }

@@ -222,6 +222,28 @@ static int fill(const struct source *s, const struct share_path *root,
     return error;
 }
 
+static bool may_be_stored_later(int error)
+{
+    return error == ETIMEDOUT || error == EIO;
+}
+
+/* Removes a directory that is the source, or that a late rename may still make
+ * the source. Its files must not vanish one by one there, so it is first
+ * renamed out of the way. A full store allows only the removal. */
+static int discard(const struct source *s, struct place root, const char *name)
+{
+    scoped_buf trash = {0};
+    buf_printf(&trash, STAGE_PREFIX "%s-%.100s~", s->side.machine, root.name);
+    (void)tree_remove(root.directory, buf_text(&trash));
+    if (renameat(root.directory, name, root.directory, buf_text(&trash)) == 0) {
+        return tree_remove(root.directory, buf_text(&trash));
+    }
+    if (errno == ENOSPC || errno == EDQUOT) {
+        return tree_remove(root.directory, name);
+    }
+    return errno == ENOENT ? 0 : errno;
+}
+
 /* The copy is renamed into place. If two machines do so at once, one fails. */
 static int copy_beside(const struct source *s, const struct share_path *root,
                        enum share_owners owners)
@@ -230,8 +252,10 @@ static int copy_beside(const struct source *s, const struct share_path *root,
     scoped_buf name = {0};
     buf_printf(&name, STAGE_PREFIX "%s-%.100s", s->side.machine, at.name);
     const struct place copy = {at.directory, buf_text(&name)};
-    (void)tree_remove(copy.directory, copy.name);
-    int error;
+    int error = discard(s, at, copy.name);
+    if (error != 0) {
+        return error;
+    }
     if (root->local.kind == ENTRY_FILE) {
         struct entry closed = root->local;
         const struct file_access access =
@@ -247,6 +271,9 @@ static int copy_beside(const struct source *s, const struct share_path *root,
     if (error == 0 && renameat2(copy.directory, copy.name, at.directory,
                                 at.name, RENAME_NOREPLACE) != 0) {
         error = errno;
+        if (may_be_stored_later(error)) {
+            return error;
+        }
     }
     if (error != 0) {
         (void)tree_remove(copy.directory, copy.name);
@@ -262,8 +289,9 @@ static int change_mark(const struct source *s, const char *from, const char *to)
     return error == EAGAIN ? EEXIST : error;
 }
 
-/* Removes the contents of a root on the mount, except for the mark. */
-static int remove_contents(const struct source *s, size_t root)
+/* Removes a root that the mark covers. The mark may be in it, so the directory
+ * itself goes last, and only if all else has gone. */
+static int remove_in_place(const struct source *s, size_t root)
 {
     int error = 0;
     scoped_dir dir = dir_open(side_root(&s->side, root));
@@ -274,35 +302,47 @@ static int remove_contents(const struct source *s, size_t root)
         const int failure = stays ? 0 : tree_remove(dir.fd, name);
         error = error != 0 ? error : failure;
     }
-    return error != 0 ? error : dir.error;
+    error = error != 0 || dir.error == ENOENT ? error : dir.error;
+    if (error == 0 && !is_mount_point(s, root)) {
+        (void)tree_remove(AT_FDCWD, side_root(&s->side, root));
+    }
+    return error;
 }
 
 /* A mount point cannot be replaced, and stock etcd renames only 60 keys at
- * once. The mark keeps all machines, including this one, from taking a part of
- * the files for the whole. So after a failure it stays, as after a power cut,
+ * once. */
+static bool is_copied_in_place(const struct source *s, size_t root)
+{
+    const struct entry *top = &ledger_root(s->side.ledger, root)->local;
+    return is_mount_point(s, root) ||
+           (s->attrs.is_unsupported && top->kind == ENTRY_DIRECTORY);
+}
+
+/* The mark keeps all machines, including this one, from taking a part of the
+ * files for the whole. So after a failure it stays, as after a power cut,
  * unless nothing is left of the copy. */
 static int copy_in_place(const struct source *s, size_t i,
                          enum share_owners owners, bool *ret_has_left_part)
 {
     const char *machine = s->side.machine, *path = side_root(&s->side, i);
-    const bool is_repeated = strcmp(s->mark, machine) == 0;
-    int error = change_mark(s, is_repeated ? machine : "", machine);
+    const bool had_mark = strcmp(s->mark, machine) == 0;
+    int error = change_mark(s, had_mark ? machine : "", machine);
     if (error != 0) {
         return error;
     }
     (void)mkdir(path, 0700); /* the mark may have created it */
     error = fill(s, ledger_root(s->side.ledger, i), owners,
                  side_open(AT_FDCWD, path, O_RDONLY | O_DIRECTORY, true));
-    const bool may_be_stored_later = error == ETIMEDOUT || error == EIO;
-    const bool has_met_earlier_attempt = error == EEXIST && is_repeated;
-    const bool needs_undo = error != 0 && error != EEXIST;
-    *ret_has_left_part = may_be_stored_later || has_met_earlier_attempt ||
-                         (needs_undo && remove_contents(s, i) != 0);
-    if (*ret_has_left_part) {
-        return error;
+    if (error == EEXIST) {
+        *ret_has_left_part = had_mark; /* or else another machine was faster */
+    } else if (error != 0) {
+        *ret_has_left_part =
+            may_be_stored_later(error) || remove_in_place(s, i) != 0;
     }
-    if (needs_undo) {
-        seeding_undo(s, i);
+    const bool may_cover_another_root =
+        had_mark && s->side.ledger->roots_count > 1;
+    if (*ret_has_left_part || may_cover_another_root) {
+        return error;
     }
     const int ended = change_mark(s, machine, "");
     return error != 0 ? error : ended;
@@ -311,32 +351,25 @@ static int copy_in_place(const struct source *s, size_t i,
 static enum status copy(const struct source *s, size_t i,
                         enum share_owners owners, struct fault *reterr)
 {
-    const struct share_path *root = ledger_root(s->side.ledger, i);
+    const enum status st =
+        is_mount_point(s, i) ? ST_OK : make_parents(s, i, reterr);
+    if (st != ST_OK) {
+        return st;
+    }
     bool has_left_part = false;
-    int error;
-    if (is_mount_point(s, i)) {
-        error = copy_in_place(s, i, owners, &has_left_part);
-    } else {
-        const enum status st = make_parents(s, i, reterr);
-        if (st != ST_OK) {
-            return st;
-        }
-        const bool may_be_too_many =
-            s->attrs.is_unsupported && root->local.kind == ENTRY_DIRECTORY;
-        error = may_be_too_many ? copy_in_place(s, i, owners, &has_left_part)
-                                : copy_beside(s, root, owners);
+    const int error =
+        is_copied_in_place(s, i)
+            ? copy_in_place(s, i, owners, &has_left_part)
+            : copy_beside(s, ledger_root(s->side.ledger, i), owners);
+    if (error == 0) {
+        return ST_OK;
     }
     const bool is_denied = error == EACCES || error == EROFS || error == EPERM;
-    const char *advice = "";
-    if (has_left_part) {
-        advice = "; a part of the copy may remain, so remove that before you "
-                 "share it again";
-    } else if (is_denied) {
-        advice = "; share it from a machine that can write there first";
-    }
-    return error == 0 ? ST_OK
-                      : fault_set(reterr, error == EEXIST ? ST_EXISTS : ST_IO,
-                                  "%s%s", strerror(error), advice);
+    const enum status failure = has_left_part ? ST_TIMEOUT : ST_IO;
+    return fault_set(
+        reterr, error == EEXIST ? ST_EXISTS : failure, "%s%s", strerror(error),
+        is_denied ? "; share it from a machine that can write there first"
+                  : "");
 }
 
 enum status seeding_run(struct source *s, size_t root, enum share_owners owners,
@@ -367,11 +400,18 @@ enum status seeding_run(struct source *s, size_t root, enum share_owners owners,
 
 void seeding_undo(const struct source *s, size_t root)
 {
-    if (!is_mount_point(s, root)) {
-        scoped_place at =
-            side_place(&s->side, ledger_root(s->side.ledger, root)->key);
-        (void)tree_remove(at.directory, at.name);
+    const char *machine = s->side.machine;
+    const struct share_path *top = ledger_root(s->side.ledger, root);
+    if (is_copied_in_place(s, root)) {
+        if (change_mark(s, "", machine) == 0 && remove_in_place(s, root) == 0) {
+            (void)change_mark(s, machine, "");
+        }
         return;
     }
-    (void)remove_contents(s, root);
+    scoped_place at = side_place(&s->side, top->key);
+    if (top->local.kind == ENTRY_DIRECTORY) {
+        (void)discard(s, at, at.name);
+    } else {
+        (void)tree_remove(at.directory, at.name);
+    }
 }

@@ -162,6 +162,11 @@ static enum status seed(struct setup *u)
                              "command again",
                              l->roots[i].source);
         }
+        if (st == ST_TIMEOUT) {
+            ctl_warn("a part of the copy may remain in %s: remove it before "
+                     "you run this command again",
+                     l->roots[i].source);
+        }
         if (st != ST_OK) {
             return st;
         }

@@ -230,18 +230,18 @@ def a_first_copy_continues_when_the_burst_of_a_shaped_link_has_ended(base):
 
 
 class StallingRelay(Relay):
-    """Makes the server's next sync take 7 s, just before it passes on the first request that contains `text`."""
+    """Makes the server's next sync take that long, just before it passes on the first request that has all `texts`."""
 
-    def __init__(self, server, text):
-        self.server, self.text, self.tracer = server, text, contextlib.ExitStack()
+    def __init__(self, server, seconds, *texts):
+        self.server, self.seconds, self.texts, self.tracer = server, seconds, texts, contextlib.ExitStack()
         super().__init__(server.port, 0)
 
     def deliver(self, chunks, target):
         with contextlib.suppress(OSError):
             for _, data in iter(chunks.get, (0, b"")):
-                if self.text and self.text in data:
-                    self.text = None
-                    self.tracer.enter_context(delays.delayed(self.server, "fdatasync", "7s:when=1"))
+                if self.texts and all(text in data for text in self.texts):
+                    self.texts = ()
+                    self.tracer.enter_context(delays.delayed(self.server, "fdatasync", "%ds:when=1" % self.seconds))
                 target.sendall(data)
 
     def close(self):
@@ -249,34 +249,64 @@ class StallingRelay(Relay):
         self.tracer.close()
 
 
+COPIED = {"f%03d" % i: b"file %03d\n" % i * 1000 for i in range(150)}
+
+
 @contextlib.contextmanager
-def copy_with_stall(base, stalled_file):
-    """Copies files into a mount point, and yields the share, the mount point and the files when that has ended."""
-    files = {"f%03d" % i: b"file %03d\n" % i * 1000 for i in range(150)}
-    fill(base + "/app", files)
-    with (standalone(base, mounts=[]) as server, contextlib.closing(StallingRelay(server, b"file %03d" % stalled_file)) as relay,
-          Remote(base, relay.endpoint) as far, Share(base, far.root, far.root, base + "/app") as share):
+def copy_with_stall(base, source, *stall):
+    """Yields a share of COPIED when its first attempt to copy has ended. `source` is a path on the mount."""
+    fill(base + "/app", COPIED)
+    with (standalone(base, mounts=[]) as server, contextlib.closing(StallingRelay(server, *stall)) as relay,
+          Remote(base, relay.endpoint) as far, Share(base, far.root, far.root + source, base + "/app") as share):
         tap.wait_until(share.output, 60, "the end of the copy")
-        expect(relay.text is None, "the disk has not stalled")
-        yield share, far.root, files
+        expect(not relay.texts, "the disk has not stalled")
+        yield share
+
+
+def expect_whole_copy(share):
+    expect(contents(share.directory) == COPIED, "the machine has lost files")
+    expect(contents(share.source) == COPIED, "the cluster lacks files")
+
+
+def expect_publish_to_complete(share):
+    share.settle("share_stalled")
+    expect_equal(share.order("publish"), [], "the problems after --publish")
+    expect_whole_copy(share)
 
 
 @test(limit=120, needs=["strace"], soak="waits for a stalled disk")
 def a_first_copy_continues_if_a_large_batch_is_stored_after_its_timeout(base):
-    with copy_with_stall(base, 50) as (share, source, files):
+    with copy_with_stall(base, "", 7, b"file 050") as share:
         share.settle()
-        expect(contents(share.directory) == files, "the machine has lost files")
-        expect(contents(source) == files, "the cluster lacks files")
+        expect_whole_copy(share)
 
 
 @test(limit=120, needs=["strace"], soak="waits for a stalled disk")
-def the_rest_of_a_failed_first_copy_does_not_replace_the_local_files(base):
-    with copy_with_stall(base, 0) as (share, source, files):
-        tap.wait_until(lambda: "f000" in os.listdir(source), 30, "the late batch")
-        share.settle("share_stalled")
-        expect(contents(share.directory) == files, "the machine has lost files")
-        expect_equal(share.order("publish"), [], "the problems after --publish")
-        expect(contents(source) == files, "the cluster lacks files")
+def a_first_copy_stays_whole_if_its_rename_is_stored_after_its_timeout(base):
+    with copy_with_stall(base, "/app", 12, b".#keelfs-stage-", b"/app/") as share:
+        tap.wait_until(lambda: os.path.exists(share.source) and not share.order("wait"), 60, "the late rename")
+        expect_whole_copy(share)
+
+
+@test(limit=120, needs=["strace"], soak="waits for a stalled disk")
+def the_part_of_a_failed_first_copy_does_not_replace_the_local_files(base):
+    with copy_with_stall(base, "", 7, b"file 000") as share:
+        tap.wait_until(lambda: "only a part" in share.output() or share.loads(), 60, "a round after the late batch")
+        expect_publish_to_complete(share)
+
+
+@test(limit=120, needs=["etcd"])
+def the_first_copy_of_a_root_does_not_end_the_mark_of_another(base):
+    fill(base + "/app", COPIED)
+    fill(base + "/second", {"f": b"1"})
+    with (mounted(base, "etcd") as (root,),
+          Share(base, root, root + "/app", base + "/app", wrap=["true"],
+                DIRECTORY2=base + "/second", SOURCE2=root + "/second") as share):
+        fill(root + "/app", {MARK: share.name.encode(), "f000": COPIED["f000"]})  # as after a crash during the copy
+        share.wrap = ()
+        share.spawn()
+        expect_publish_to_complete(share)
+        expect_equal(contents(root + "/second"), {"f": b"1"})
 
 
 @test(limit=120, needs=["etcd"])
