@@ -1,5 +1,6 @@
 #!/usr/bin/env -S PYTHONPATH=tests python3
 # test: "differential self-check" tier=soak seconds=600 kind=slow
+# test: "differential manual" tier=ci seconds=30 kind=tree args="allowed"
 """The differential test finds no difference between two local directories, and finds and shrinks planted ones."""
 
 import errno
