@@ -157,7 +157,7 @@ def the_kernel_cache_and_noopen_need_no_more_rights(base, bundle):
                 c.start()
                 ro, name = base + "/shared/ro", "/" + c.endpoint
                 for value in (b"old", b"newer"):
-                    c.client("put", name + "/f", value)
+                    c.client("put", name + "/f", value.decode())
                     expect_equal(os.stat(c.root + name + "/f").st_size, len(value))
                     tap.wait_until(lambda: calls.read_or_none(ro + name + "/f") == value, 20, "the value with noopen")
                     tap.wait_until(lambda: os.stat(c.root + name + "/f") and re.search(

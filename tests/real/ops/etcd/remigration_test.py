@@ -103,8 +103,10 @@ def writes_under_an_earlier_release_are_not_discarded(base):
     for ends in (["kill"], ["stop", "stop"]):
         one, = group = members(os.path.join(base, ends[0]), 1)
         in_etcd(group, "put", "k", "first")
-        in_keelfs(group, "first")
         with contextlib.closing(successor_of(one)) as old:
+            old.binary = release.build("0.12.0")  # a store that later releases create is closed to 0.5.0
+            old.start(30)
+            old.stop()
             old.binary = release.build("0.5.0")
             for end, words in zip(ends, (["put", "k", "of 0.5.0"], ["defrag"])):
                 old.start(30)
